@@ -72,7 +72,8 @@ impl Reading {
             )));
         }
         let mut parts = Vec::from_iter(files.iter().map(|file| self.open_file(file, memory_limit, true)));
-        // An idle client leaves an empty file, or a table without rows.
+        // A client that sent no request leaves an empty file, or a table without rows. Skip such files with a warning,
+        // provided that at least one file could be read.
         if parts.iter().any(Result::is_ok) {
             let empty = parts.extract_if(.., |part| part.as_ref().is_err_and(Unread::is_empty));
             for unread in empty.filter_map(Result::err) {
@@ -182,8 +183,9 @@ impl Assumptions {
         }
     }
 
-    /// The history as the options interpret it. If `is_literal`, responses are left as they are, which a user's
-    /// program needs.
+    /// Applies the command-line assumptions to `history`, and returns the result. If `is_literal`, no response is
+    /// reinterpreted as a missing key or a mismatch. A user's `--program`, for example, must see the responses as they
+    /// were recorded.
     pub(crate) fn apply(&self, mut history: History, is_literal: bool) -> Result<History, String> {
         let promises = [
             (DELETE_RESULTS, self.delete_results.then(|| true.into())),

@@ -187,7 +187,8 @@ pub(crate) fn json_line(out: &mut impl Write, file: &Path, found: &impl Serializ
         file: String,
         #[serde(flatten)]
         found: &'a T,
-        /// The version of the rules for imported histories, for `verify-proof`. Releases before 0.6 omit it.
+        /// The version of the rules by which imported histories are read, so that `verify-proof` can read the history
+        /// in the same way. Releases before 0.6 omit this field.
         import_rules: u8,
     }
     let line = Line {

@@ -31,7 +31,7 @@ pub(crate) struct VerifyProof {
     program: ProgramFlags,
 }
 
-/// Whether results say by which rules their history was read.
+/// Whether the JSON in `results` has the field `import_rules`. Releases before 0.6 did not write that field.
 fn has_import_rules(results: &str) -> bool {
     #[derive(Deserialize)]
     struct Line {
@@ -68,7 +68,8 @@ impl VerifyProof {
                 &history,
                 "read by the rules of the earlier release that wrote these results",
             ));
-            // 0.4 interpreted no responses. Its results look like those of 0.5, so try both readings.
+            // Release 0.4 took every response literally, whereas 0.5 read some as a missing key or a mismatch. Their
+            // results look alike, so try the literal reading first.
             let proof = self.verify_with(&text, &assumptions.apply(history.clone(), true)?);
             if matches!(proof, Ok(Proof::Holds { .. })) {
                 return proof;

@@ -122,7 +122,8 @@ pub fn merge(parts: Vec<History>) -> Result<History, String> {
     }
     let mut builder = Builder::new(merged_header(&parts)?, Form::Ordeal, Some(name));
     builder.history.is_legacy = parts.iter().any(|it| it.is_legacy);
-    // Where the formats differ, the one that assumes least applies.
+    // If the files have different formats, use the conventions of the format that assumes least about the initial value
+    // and failed cas operations. The list below is in order of preference.
     let is_used = |form: &Form| parts.iter().any(|it| it.form == *form && !it.is_empty());
     let form = [Form::Ordeal, Form::Edn, Form::KeyValueLog]
         .into_iter()

@@ -57,7 +57,8 @@ pub(crate) use value::{Exact, by_name};
 pub use value::{Real, Value};
 pub use writer::Writer;
 
-/// The header field which says that an absent key has revision 0, and that a cas by revision adds 1 to it.
+/// The name of the header field that declares counted revisions: an absent key has revision 0, and a successful cas
+/// that compares revisions increments the key's revision by 1.
 pub(crate) const COUNTED_VERSIONS: &str = "counted-versions";
 
 /// The file format of a history. It determines the defaults for the initial value and the meaning of a failed cas.
@@ -100,7 +101,7 @@ pub struct History {
     pub(crate) form: Form,
     /// The format of the files that were merged. `form` is then [`Form::Ordeal`], because times decide the order.
     pub(crate) merged_form: Option<Form>,
-    /// Whether it was read as by releases before 0.6.
+    /// Whether the history was read by the rules of releases before 0.6, in order to verify a proof that they stored.
     pub(crate) is_legacy: bool,
     pub(crate) file: Option<String>,
     /// Notes on what the reader assumed or skipped.

@@ -13,7 +13,8 @@ const FIELDS: &str = "swapped found exists applied succeeded success ok value re
 /// Parts of the errors with which a store refuses a request without looking at its key.
 const REFUSALS: &str = "leader primary quorum refused abort overload busy retry shutdown crash";
 
-/// Parts of the errors that may report a missing key or a mismatch although the recorder left the outcome open.
+/// Substrings that suggest that an error reports a missing key or a mismatch, even though the operation was recorded as
+/// indeterminate.
 const DEFINITE: &str =
     "found exist nokey nosuch missing absent match conflict condition version expect compare differ";
 
@@ -54,8 +55,8 @@ fn letters(message: &str) -> String {
     letters.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
-/// Whether an error is the code with which a store reports a missing key. A proxy may say "not found" too, so that is
-/// not one.
+/// Whether an error is one of the codes with which stores report a missing key. A plain "not found" does not qualify,
+/// because it may come from a proxy.
 pub(crate) fn is_missing_key_code(message: &str) -> bool {
     ["key-does-not-exist", "ErrNoKey", "NoSuchKey"]
         .iter()
@@ -109,14 +110,15 @@ pub(crate) fn means_no_response(message: &str) -> bool {
     letters == "eof" || PARTS.iter().any(|part| letters.contains(part))
 }
 
-/// The unknown fields of an operation's completion, and the result of a cas.
+/// Returns the fields of an operation's completion event that the reader did not recognize. For a cas, adds its result:
+/// the fields of an object, or any other result under the name `value`.
 fn fields(operation: Operation<'_>) -> serde_json::Map<String, serde_json::Value> {
     let other = operation
         .completed_index()
         .and_then(|index| operation.history.other.get(&index));
     let mut fields = other.cloned().unwrap_or_default();
     if is_cas(operation.f()) && !operation.record().output.is_pair() {
-        // A cas may also return the old or the new value.
+        // A result that equals the expected or the new value does not show whether the cas succeeded, so skip it.
         let output = operation.output();
         match output.to_json() {
             _ if operation
@@ -130,7 +132,8 @@ fn fields(operation: Operation<'_>) -> serde_json::Map<String, serde_json::Value
     fields
 }
 
-/// The fields that are true in every cas that has them. Go's `omitempty` leaves such a field out when it is false.
+/// Returns the names in [`FIELDS`] whose value is true in every cas that has the field. The recorder has probably
+/// omitted such a field wherever it was false, as Go's `omitempty` does.
 fn omitted_fields(history: &History) -> Vec<String> {
     let mut always_true = BTreeMap::new();
     for (name, value) in history.operations().filter(|it| is_cas(it.f())).flat_map(fields) {
@@ -140,12 +143,12 @@ fn omitted_fields(history: &History) -> Vec<String> {
     always_true.into_keys().collect()
 }
 
-/// The replies of an operation that is not yet known to have found no key or another value. A failure that gives no
-/// reason has the empty reply. A successful cas that lacks one of the `omitted` fields has one such as
-/// `swapped=absent`.
+/// Returns the replies of an operation (its error, or fields such as `swapped=false`), unless it is already known to
+/// have found a missing key or a mismatch. A failure that gives no reason has the empty reply. If a successful cas
+/// lacks one of the `omitted` fields, it gets a reply such as `swapped=absent`.
 fn replies(operation: Operation<'_>, omitted: &[String]) -> Vec<String> {
     let (record, is_cas) = (operation.record(), is_cas(operation.f()));
-    // Go writes a zero value beside `found: false`.
+    // A read that returned a value may still have found no key: Go writes a zero value beside `found: false`.
     if record.outcome == Outcome::Ok && record.output != Word::NIL && is_read(operation.f()) {
         let fields = fields(operation).into_iter();
         let absent =

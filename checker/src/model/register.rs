@@ -14,7 +14,8 @@ pub(crate) struct RegisterRules {
     pub(crate) init: Value,
     /// How to interpret a failed cas that has no error field.
     pub(crate) cas_fail: CasFail,
-    /// Whether an absent key has revision 0, and a cas by revision adds 1 to it.
+    /// Whether revisions are counted: an absent key has revision 0, and a successful cas that compares revisions
+    /// increments the key's revision by 1.
     pub(crate) counts_versions: bool,
 }
 

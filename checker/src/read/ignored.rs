@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use super::names::is_process;
 use crate::history::{History, Outcome, writes};
 
-/// Names are collected until there are this many.
+/// The maximum number of field paths that are collected for the warning.
 const MOST_NAMED: usize = 100;
 
 /// The paths of ignored fields, such as `Input.Options.TTL`.
@@ -30,8 +30,8 @@ impl Ignored {
         }
     }
 
-    /// The unknown fields of the events that write to a register. The completion of a cas is left out, because its
-    /// fields are interpreted as replies.
+    /// Collects the unrecognized fields of writes, deletes and cas operations. Skips the completion event of a cas,
+    /// because its fields are interpreted as replies, such as `swapped=false`.
     pub(super) fn of_events(history: &History) -> Ignored {
         let mut ignored = Ignored::default();
         for operation in history.operations() {

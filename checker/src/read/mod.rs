@@ -47,12 +47,14 @@ pub enum Tuples {
 /// How a command reads a file.
 #[derive(Clone, Debug, Default)]
 pub struct ReadMode {
-    /// Other names for functions.
+    /// The function names to replace while reading, as given by `--rename`.
     pub renames: Renames,
-    /// Whether to read as releases before 0.6 did, to verify a proof that one of them stored. They took "not found" for
-    /// a missing key, and ignored versions, omitted booleans and other names for `process`.
+    /// Whether to use the reading rules of releases before 0.6, in order to verify a proof that such a release stored.
+    /// Those releases took the error "not found" to mean a missing key. They ignored the version of a put, booleans
+    /// that Go's `omitempty` had left out, and synonyms of the field `process`.
     pub is_legacy: bool,
-    /// Whether the file is one of several that are merged. None of its requests need have completed.
+    /// Whether the file is one of several that are merged. If so, it is accepted even if none of its operations has
+    /// completed.
     pub is_part: bool,
 }
 
@@ -134,7 +136,7 @@ impl History {
     }
 }
 
-/// Like [`History::open_renamed`], in another mode.
+/// Like [`History::open_renamed`], but takes a whole [`ReadMode`] instead of only the renames.
 ///
 /// # Errors
 /// Those of [`History::open_within`].

@@ -1,4 +1,4 @@
-//! Compares the names of fields, in which case, spaces and punctuation do not matter.
+//! Compares field names, ignoring case, spaces and punctuation.
 
 /// The letters and digits of a name, in lower case.
 pub(super) fn letters(name: &str) -> String {

@@ -14,7 +14,7 @@ fn sample(path: &str) -> String {
     fs::read_to_string(folder.join(path)).expect("a sample")
 }
 
-/// Records of one client, one after another.
+/// Gives the records call and return times that do not overlap, and returns them as JSON Lines.
 fn in_sequence(records: impl IntoIterator<Item = Value>) -> String {
     let timed = (1..).zip(records).map(|(at, mut record)| {
         (record["call"], record["return"]) = (json!(10 * at), json!(10 * at + 5));
@@ -43,7 +43,8 @@ fn mit(steps: &str) -> String {
     }))
 }
 
-/// Asserts the verdict with `flags`, that its proof holds, and that a conversion keeps it.
+/// Asserts that `check` with `flags` exits with `code` and prints `expected`, that `verify-proof` accepts the results,
+/// and that the history has the same verdict after `convert`.
 #[track_caller]
 fn assert_proven(files: &[&str], flags: &str, code: i32, expected: &str) {
     assert_run(files, &format!("check {flags} a"), code, expected);
@@ -205,7 +206,7 @@ fn omitted_boolean_is_false() {
     }
     let unconfirmed = records(r#""op":"put","value":"b","ok":true"#, "a");
     assert_run(&[&unconfirmed], "check a", 1, "writes without the \"ok\"");
-    // Without a true flag to compare with, an empty output may mean either.
+    // No record has `swapped: true` to compare with, so an empty output may mean either success or a mismatch.
     let never_swaps = records(r#""op":"cas","value":["b","c"],"output":{}"#, "a");
     assert_run(
         &[&never_swaps],

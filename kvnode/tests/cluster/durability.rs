@@ -188,7 +188,8 @@ fn a_damaged_directory_is_refused() {
         assert!(line.contains("snapshots has no snapshot up to entry "), "{line}");
     }
     kvnode::env::fs::write_durably(&snapshot, &whole).unwrap();
-    // The snapshot may have emptied the log, so the node now takes none, and gets more entries.
+    // The next step damages the log, which the snapshot may have emptied. Restart the node without the flags that make
+    // it take snapshots, and write more entries.
     cluster.set_flags(Vec::new());
     cluster.start(1);
     cluster.leader();

@@ -84,8 +84,9 @@ pub(super) fn truncation(
     ))
 }
 
-/// The last restart of each node that served one of `operations`, however long before. Restarts count up to `until`, or
-/// by default up to the end of the operations.
+/// Returns one sentence for each node that served one of `operations`, which describes that node's last restart,
+/// however long ago it was. Ignores restarts after `until`, which defaults to the last successful completion among
+/// `operations`.
 pub(super) fn restarts(
     history: &History,
     timeline: &Timeline<'_>,
@@ -136,7 +137,8 @@ pub(super) fn restarts(
     history.header().nodes.iter().filter_map(of_node).collect()
 }
 
-/// Whether `operation` was the first successful read, or write, at its node `since` then.
+/// Whether `operation` was the first successful operation of its kind (read or write) that was invoked at its node from
+/// the time `since` on.
 fn is_first_of_its_kind(history: &History, operation: Operation<'_>, since: Nanos) -> bool {
     !history.operations().any(|it| {
         (since..operation.invoked_at()).contains(&it.invoked_at())
@@ -176,7 +178,8 @@ pub(super) fn lasting_faults(
         let is_own = injection.is_none_or(|it| it.nodes.is_empty() || it.nodes.iter().any(is_involved));
         let lasts = matches!(&*fault.kind, "action" | "membership")
             || is_own && injection.is_some_and(|it| it.harm == Harm::Damage);
-        // A node keeps its version, and the files of its earlier one, through any number of restarts.
+        // An upgrade or a downgrade is always listed, because the node keeps its new version, and the files that the
+        // old version wrote, through any number of restarts.
         let is_permanent = matches!(&*fault.kind, "upgrade" | "downgrade");
         (is_permanent || lasts && fault.to_ns.is_none_or(|end| end >= since))
             && fault.applied

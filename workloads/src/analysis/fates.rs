@@ -44,25 +44,26 @@ pub(super) struct MissedWrite<'a> {
     pub(super) first_miss: Operation<'a>,
     /// The miss that ended first, at any node.
     pub(super) earliest_miss: Operation<'a>,
-    /// The miss that dates its fate: no later fault is needed to explain it. This is the earliest miss, except for a
-    /// lost or diverged write, where it is the first miss at a connected node after which the write did not return.
+    /// The miss by which the write's fate was settled, so that no later fault is needed to explain that fate. For a
+    /// lost or diverged write, this is the first miss at a node that was not isolated after which the write stayed
+    /// missing. Otherwise it is `earliest_miss`.
     pub(super) decisive_miss: Operation<'a>,
-    /// Whether a later write replaced it while it was missing, so that no read can show that it is gone for good.
+    /// Whether a later write replaced this one while it was missing. No read can then show that it is gone for good.
     pub(super) is_overwritten: bool,
-    /// The last moment before `first_miss` at which the system may still have had it.
+    /// The last moment before `first_miss` at which the system may still have had the write.
     pub(super) present_at: Nanos,
     /// Whether the write's fate is undecided but it looks lost: a partitioned node acknowledged it, or the leader or a
     /// majority missed it.
     pub(super) is_suspect: bool,
-    /// When a node was stopped that missed the write after its restart, if the leader or a majority missed the write
-    /// from then on.
+    /// If a node missed the write after restarting, and the leader or a majority missed the write from then on: the
+    /// time at which that node was stopped.
     missed_after_stop: Option<Nanos>,
     /// Whether a read shows that a later write was applied to a state that lacked this write.
     is_built_over: bool,
     /// One entry for each node whose final reads all miss the write: true if that node has had time to catch up.
     lagging: Vec<bool>,
-    /// The operations that show its fate: the write, its earliest and its decisive miss, the older writes that those
-    /// returned, a read that returned it and, if it diverged, its last miss.
+    /// The operations that prove the write's fate: the write itself, `earliest_miss` and `decisive_miss`, the older
+    /// writes that those two reads returned, a read that returned this write and, if the write diverged, its last miss.
     pub(super) witnesses: Vec<Operation<'a>>,
 }
 
@@ -124,7 +125,8 @@ pub(super) fn missed_writes<'a>(
     // A write that is lost at a restart is often overwritten before the final reads, which leaves its fate undecided. A
     // node that recovers slowly also misses writes after a restart, but some of those reappear later. So if no missed
     // write ever reappeared, count the writes that were missed after a restart as lost. An overwritten write had little
-    // time to reappear, so it takes more: several reads that miss writes, and no newer write that survived the restart.
+    // time to reappear, so it needs more evidence: more than one read must have missed a write, and no newer write may
+    // have survived the restart.
     let came_back = (all.iter()).any(|it| it.fate == Fate::Hidden && !timeline.is_isolated(it.first_miss));
     let misses = BTreeSet::from_iter(all.iter().flat_map(|it| &it.misses).map(|it| it.id()));
     let returned = LazyCell::new(|| last_returned(&keys));
@@ -140,7 +142,8 @@ pub(super) fn missed_writes<'a>(
     all
 }
 
-/// Each acknowledged write that a read returned, with the invocation of the last such read. Sorted by invocation.
+/// Returns each acknowledged write that some read returned, paired with the invocation time of the last such read. The
+/// writes are sorted by their own invocation.
 fn last_returned<'a>(keys: &[Key<'a>]) -> Vec<(Operation<'a>, Nanos)> {
     let mut returned = BTreeMap::new();
     for key in keys {
@@ -157,8 +160,9 @@ fn last_returned<'a>(keys: &[Key<'a>]) -> Vec<(Operation<'a>, Nanos)> {
     returned.into_values().collect()
 }
 
-/// Whether a write from between `missed` and the `stop` was still returned once `missed` had gone missing. A restart
-/// usually loses the newest writes, so that suggests a slow recovery instead of a loss.
+/// Whether some write that was made after `missed` and acknowledged before the node's `stop` was still being returned
+/// by reads once `missed` had gone missing. A restart usually loses the newest writes, so such a survivor suggests a
+/// slow recovery rather than a loss.
 fn has_newer_survivor(missed: &MissedWrite<'_>, stop: Nanos, returned: &[(Operation<'_>, Nanos)]) -> bool {
     let first =
         returned.partition_point(|(write, _)| Some(write.invoked_at()) <= missed.write.completed_at());
@@ -330,8 +334,8 @@ fn first_to_end<'r, 'a>(reads: impl Iterator<Item = &'r Read<'a>>) -> Option<&'r
     reads.min_by_key(|read| read.operation.completed_at())
 }
 
-/// The first of the `misses` from which a write stayed missing: at all nodes if it is lost, and at the same node if it
-/// diverged. `None` for the other fates.
+/// Returns the first of the `misses` after which no read returned the write again: at any node if the write is lost, or
+/// at the same node if it diverged. `None` for the other fates.
 fn decisive_miss<'r, 'a>(
     fate: Fate,
     misses: &[&'r Read<'a>],

@@ -125,7 +125,8 @@ impl FaultLog {
             interval.record.family = family;
             interval.record.description += &format!(", because {why}");
         }
-        // An action is recorded when it ends, after the faults that started while it ran. So may a hold be.
+        // An operator action is recorded only when it ends, and a hold may be recorded late too. Insert such a fault
+        // before the faults that started while it ran, so that the list stays in order of start time.
         let is_recorded_late = interval.action.is_some() || interval.record.kind == "hold";
         let is_later = |other: &&Interval| is_recorded_late && other.record.from_ns > interval.record.from_ns;
         let place = self.intervals.len() - self.intervals.iter().rev().take_while(is_later).count();
@@ -247,15 +248,17 @@ impl Interval {
     }
 }
 
-/// A doubt if the nodes' traffic avoided the link faults. Only the last such fault is examined, because a bypass is
-/// reported again for each later fault, whereas nodes that have not used the proxies yet may still begin to.
+/// Returns a reason to call the run inconclusive if the nodes' traffic bypassed the proxies that inject link faults.
+/// Only the last link fault is examined: a real bypass is reported again at every later fault, whereas an early report
+/// may only mean that the nodes had not used the proxies yet.
 pub(crate) fn bypassed_links(history: &History) -> Option<Doubt> {
     let mut events = history.nemesis_events().iter().rev();
     let last = events.find_map(|event| match Entry::of(event) {
         Entry::Record(Record::Applied(applied)) if !applied.effect.links.is_empty() => Some(applied),
         _ => None,
     })?;
-    // The links have probes of their own, so a trial is the result of the search for a bypass.
+    // The links themselves are checked by another kind of probe, so a `Probe::Trial` here is the result of the check
+    // for a bypass.
     last.seen.iter().find_map(|probe| match probe {
         Probe::Trial { node, seen, .. } if !probe.as_wanted() => {
             Some(DoubtKind::LinksBypassed.because(format!("link faults were not tested at {node}: {seen}")))

@@ -1,7 +1,8 @@
 //! Analysis of a run beyond the checker's verdict: what it tested, other findings, and the cause.
 //!
-//! Everything here except `life` is computed from the history alone, so a run can be analyzed again later, even one that was
-//! killed half-way. The runner records, as nemesis events, each fault, what the probes saw, and where its phases end.
+//! Everything here except `life` is computed from the history alone, so a run can be analyzed again later, even one
+//! that was killed half-way. The runner records, as nemesis events, each fault, what the probes saw, and where its
+//! phases end.
 //!
 //! A run that tested too little is unknown, never valid: [`doubts`] lists the reasons.
 

@@ -15,7 +15,8 @@ pub(crate) struct CallSide {
     pub(crate) is_response: Option<bool>,
 }
 
-/// The other end is `workloads/drivers/src/grpc/decode.rs`.
+/// A running `ordeal-drivers decode` process. `workloads/drivers/src/grpc/decode.rs` implements it and describes the
+/// protocol.
 pub(crate) struct ProtoDecoder {
     process: Child,
     replies: BufReader<ChildStdout>,
@@ -58,7 +59,7 @@ impl ProtoDecoder {
 
 impl Drop for ProtoDecoder {
     fn drop(&mut self) {
-        // This closes its input, which ends it.
+        // `wait` first closes the child's standard input, which makes the child exit.
         let _ = self.process.wait();
     }
 }

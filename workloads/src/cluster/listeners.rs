@@ -44,12 +44,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether each node was given different addresses for the members.
+    /// Whether the nodes know the same member by different addresses, because each sender has its own proxy address for
+    /// it.
     pub(crate) fn has_different_addresses(&self) -> bool {
         self.roles.loopback == Some(Routing::PerSender) && self.members.len() > 1
     }
 
-    /// How the nodes avoid the link faults, if they do.
+    /// Returns a description of the problem, if traffic between the nodes bypasses the proxies that inject link faults.
     pub(crate) fn bypass(&self) -> Option<String> {
         match self.lab()?.backend().bypass()? {
             Probe::Trial { seen, .. } => Some(seen),

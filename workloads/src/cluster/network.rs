@@ -90,8 +90,9 @@ impl LabNetwork {
     }
 }
 
-/// How nodes on loopback reach each other. A store may depend on its members' addresses, for example to place its keys,
-/// so the nodes get different ones only if a link fault needs that.
+/// Chooses how nodes on loopback reach each other. With `Routing::PerSender`, the nodes know the same member by
+/// different addresses. That can break a store that depends on those addresses, for example to place its keys, so it is
+/// chosen only if a link fault may be injected.
 pub(super) fn routing(plan: &StartPlan<'_>) -> Routing {
     let is_link_fault = |it: &FaultSpec| matches!(it.kind.needs(), Ability::Partition | Ability::Links);
     if plan.system.advertises() {

@@ -24,7 +24,7 @@ pub(crate) struct StartPlan<'a> {
     pub(crate) seed: u64,
     /// The faults that may be injected.
     pub(crate) faults: &'a [FaultSpec],
-    /// Whether no other fault will be injected.
+    /// Whether `faults` is complete, so that no fault outside that list will be injected later.
     pub(crate) has_all_faults: bool,
     /// The pattern of the functions to trace, if the nodes are local.
     pub(crate) functions: Option<&'a str>,

@@ -331,7 +331,8 @@ pub(crate) fn is_excluded(fault: &FaultSpec, excluded: &[FaultSpec]) -> bool {
             FaultKind::Partition { shape: other, .. } | FaultKind::Flap { shape: other, .. },
         ) if *direction == Direction::Both => shape == other,
         (FaultKind::Storm { with }, FaultKind::Storm { .. }) if with.is_empty() => true,
-        // A held thread misses its deadlines as a paused node does.
+        // Excluding pauses also excludes holds of functions, because a held thread misses its deadlines just as a
+        // paused node does.
         (FaultKind::Pause { .. }, _) if Hold::of(fault).is_some_and(|it| it.is_of_function()) => true,
         (FaultKind::Hold { .. }, _) => excluded.kind.family() == kind.family(),
         _ => excluded.kind == *kind,
@@ -351,7 +352,8 @@ pub(crate) fn killed(fault: &FaultSpec) -> Option<Target> {
     }
 }
 
-/// Whether a hold or a fault with a trigger needs the simulated disk.
+/// Whether `fault` needs the simulated disk because it holds file calls, or because it has a trigger and either waits
+/// for a disk call or cuts the power.
 fn needs_disk(fault: &FaultSpec) -> bool {
     let waits = |trigger: &Trigger| {
         trigger.event.disk_call().is_some() || fault.kind.needs() == Ability::PowerFailure

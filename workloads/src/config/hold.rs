@@ -1,4 +1,6 @@
-//! What a hold needs from its run, and how to fit it to what the system allows.
+//! What a hold needs from its run, and how to restrict it to the faults that the system allows. A hold is a fault that
+//! blocks a node's file call, function or connection at a chosen `point`. The node reaches that point in a situation
+//! (`during`), and stays held while an event (`meanwhile`) happens.
 
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
 use nemesis::plan::specs_named;
@@ -76,12 +78,12 @@ impl Hold {
         .into()
     }
 
-    /// Whether it tries one combination of a point and an event after another.
+    /// Whether this hold is a *sweep*: one that tries several combinations of a point and a `meanwhile` event in turn.
     pub(crate) fn is_sweep(&self) -> bool {
         self.has_each_point() || self.meanwhile.len() > 1
     }
 
-    /// Whether the run finds its points.
+    /// Whether the hold names no specific point, so that the run discovers the file calls or functions and tries each.
     fn has_each_point(&self) -> bool {
         matches!(self.point, HoldPoint::EachCall | HoldPoint::EachFunction)
     }
@@ -94,7 +96,7 @@ impl Hold {
         matches!(self.point, HoldPoint::EachCall | HoldPoint::Call { .. })
     }
 
-    /// Whether the run injects partitions or kills for it.
+    /// Whether this hold may inject `part` (a partition or a kill), through `with`, `during` or `meanwhile`.
     pub(crate) fn uses(&self, part: StormPart) -> bool {
         self.with.contains(&part)
             || part_for_situation(&self.during) == Some(part)
@@ -115,7 +117,8 @@ impl Hold {
         of_situation.into_iter().chain(of_events)
     }
 
-    /// An example of each other kind of fault that the run injects for it.
+    /// One representative fault for each additional kind that this hold uses: partition, kill, power failure or a
+    /// user-defined action.
     pub(crate) fn companions(&self) -> Vec<FaultSpec> {
         let names = [
             (self.uses(StormPart::Partition), "partition-one"),
@@ -138,7 +141,8 @@ impl Hold {
             .collect()
     }
 
-    /// The hold without the kinds of fault that `keep` refuses. Everything else still happens.
+    /// Returns this hold without the kinds of fault for whose names `keep` returns false. Its other parts are kept,
+    /// unless they depend on a removed one.
     pub(crate) fn keeping(mut self, keep: impl Fn(&str) -> bool) -> Self {
         let keeps = |part: &StormPart| keep(&part.to_string());
         if !keep(&self.clone().fault().label()) {
@@ -156,7 +160,7 @@ impl Hold {
             Meanwhile::Action(name) => keep(name),
             Meanwhile::Reset => matches!(self.point, HoldPoint::Connection { .. }),
             Meanwhile::Again if !matches!(self.during, During::Election | During::Snapshot) => false,
-            // A second election is a change of leader.
+            // During an election, `LeaderChange` would duplicate `Again`, so a sweep of all points omits it.
             Meanwhile::LeaderChange if self.during == During::Election && has_each_point => false,
             event => part_for_event(event).iter().all(keeps),
         });
@@ -165,7 +169,8 @@ impl Hold {
         self
     }
 
-    /// Fits a sweep to a system that allows these `parts` of a storm. `None` if its situation needs another.
+    /// Restricts this hold to the faults that the system allows: partitions and kills if they are in `parts`, and power
+    /// failures if `may_cut_power` is set too. Returns `None` if `during` needs a fault that is not allowed.
     pub(crate) fn fitted(mut self, parts: &[StormPart], may_cut_power: bool) -> Option<Self> {
         self.with = vec![StormPart::Partition, StormPart::Kill];
         let during = self.during.clone();
@@ -178,7 +183,8 @@ impl Hold {
         (hold.during == during).then_some(hold)
     }
 
-    /// Why it cannot run, apart from the needs of its point.
+    /// Returns why this hold cannot run with `config`, if it cannot. Whether the cluster is able to hold this kind of
+    /// point, for example whether it has simulated disks, is not checked here.
     pub(super) fn problem(&self, config: &Settings) -> Option<String> {
         let unknown = self
             .actions()
@@ -220,7 +226,8 @@ impl Settings {
         (self.functions.as_deref()).or(self.system.deployment.startup.functions.as_deref())
     }
 
-    /// The pattern with which the run traces its nodes, if it does.
+    /// Returns the pattern of the functions to trace. `None` unless `--functions` was given or the run holds a
+    /// function.
     pub(crate) fn traced_functions(&self) -> Option<&str> {
         let mut holds = self.families.iter().flatten().filter_map(Hold::of);
         self.function_pattern()

@@ -74,7 +74,8 @@ impl Settings {
         Ok(load)
     }
 
-    /// Whether the run records its disks, to follow a missed write. `--trace-writes` asks for that where it is possible.
+    /// Whether the run records the changes to the nodes' files, so that a missed write can be traced through them. This
+    /// requires `--trace-writes`, and a workload, system and cluster that support it.
     pub(crate) fn traces_writes(&self) -> bool {
         self.trace_writes
             && (self.workload.takes_any_values() || self.is_write_once())
@@ -94,7 +95,7 @@ impl Settings {
         }
     }
 
-    /// The largest value that the system allows, if it rules out searchable values.
+    /// Returns the system's `max_value`, if it is too small for the long values in [`SEARCHABLE`].
     fn value_limit(&self) -> Option<i64> {
         let largest = self.system.scope.max_value.map(|it| i64::from(it.get()));
         largest.filter(|it| *it < SEARCHABLE.end - 1)

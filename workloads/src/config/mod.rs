@@ -104,7 +104,7 @@ pub(crate) struct Settings {
     pub(crate) extend_to: Option<Duration>,
     /// The keys are read through every node in each gap between a plan's faults that is at least this long.
     pub(crate) check_gap: Option<Duration>,
-    /// How long the load only reads after a fault.
+    /// The value of `--quiet-period`: how long the clients send only reads after the nodes have recovered from a fault.
     pub(crate) quiet_period: Option<Duration>,
     /// The value of `--functions`.
     pub(crate) functions: Option<String>,

@@ -174,7 +174,8 @@ impl RunOptions {
             let consistency = self.consistency.as_ref().or(system.defaults.consistency.as_ref());
             if picks_workload
                 && !self.shapes_workload
-                // A message that arrives twice harms only a key that is written again.
+                // `hold-connection` needs keys that are overwritten: a request that arrives late, after its retry, does
+                // harm only if the key was written again in between.
                 && !args.nemesis.iter().any(|name| name == "hold-connection")
                 && prefers_write_once(args.workload, consistency.map(String::as_str), system)
             {

@@ -102,7 +102,8 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// Gives each storm and each hold one long turn. They share the `load`, or a third of it if the run has other faults too.
+    /// Schedules each storm and each hold once, for a long time. Together they share the duration of the `load`
+    /// equally, or a third of that duration if the run has other faults too.
     fn lengthen_storms(&mut self, config: &Settings, load: Duration) {
         let is_storm = |fault: &&FaultSpec| super::storm::is_composite(fault);
         let mut storms = Vec::from_iter(config.families.iter().flatten().filter(is_storm));

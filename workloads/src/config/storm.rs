@@ -20,7 +20,8 @@ pub(crate) const RATE: f64 = 300.0;
 pub(crate) const CLIENTS: u16 = 96;
 /// The number of rounds that a storm should have, however slow the system is.
 pub(crate) const ROUNDS: u32 = 24;
-/// The operator action with which a storm asks for a handover. By default it sends the request `transfer`.
+/// The name of the operator action that a storm runs to make the leader hand over its leadership. If the system file
+/// has no such action, the storm sends the `transfer` request instead.
 pub(crate) const STEP_DOWN: &str = "step-down";
 
 /// Each part, the share of storms that have it, and the names of the faults that it amounts to. A node that restarts in
@@ -70,8 +71,8 @@ pub(crate) fn is_composite(fault: &FaultSpec) -> bool {
     matches!(fault.kind, FaultKind::Storm { .. } | FaultKind::Hold { .. })
 }
 
-/// One fault of each kind that a storm or a hold injects, or else the fault itself. A history records faults of these
-/// families.
+/// Returns one representative fault for each kind that a storm or a hold injects. For any other fault, returns that
+/// fault alone. The history records the injected faults under these families.
 pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
     let example = |part: &StormPart| faults_of(*part).into_iter().next();
     match (parts(fault), Hold::of(fault)) {
@@ -92,7 +93,8 @@ pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
 pub(crate) fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart> {
     let system = &config.system;
     let is_fair = |fault: &FaultSpec| {
-        // A hold uses only the other faults that are allowed.
+        // Check a hold by its target and point alone. Its partitions and kills need no check here, because it uses only
+        // those that are allowed.
         let fault = &Hold::of(fault).map_or(fault.clone(), |it| {
             FaultKind::hold(it.target, it.point, Vec::new()).into()
         });
@@ -107,7 +109,7 @@ pub(crate) fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart
             Some(actions) => actions.iter().all(is_fair),
             None => system.can_transfer(),
         },
-        // A cluster that outlives the run is not reconfigured.
+        // Change the membership only in a lab cluster, because any other cluster may outlive the run.
         StormPart::MemberChange => system.can_change_members() && matches!(cluster, ClusterSpec::Lab(_)),
         // Most nodes written for Maelstrom keep everything in memory.
         StormPart::Kill | StormPart::KillAll | StormPart::KillAtSave => {
@@ -129,7 +131,8 @@ pub(crate) fn mix(allowed: &[StormPart], random: &mut ChaCha8Rng) -> Vec<StormPa
 }
 
 impl Settings {
-    /// Fits the holds that `--nemesis` names to the system.
+    /// Restricts each hold that `--nemesis` names to the faults that the system and the cluster allow, and drops the
+    /// holds that cannot run without other faults.
     pub(super) fn fit_holds(&mut self, cluster: &ClusterSpec) {
         if self.plan.is_some() || !self.families.iter().flatten().any(|it| Hold::of(it).is_some()) {
             return;

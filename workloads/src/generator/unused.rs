@@ -1,12 +1,13 @@
-//! Keys and values that a load gives up, so that other requests can use them and stay within its range.
+//! Reserving keys and values from a load. The load then never uses them, so that other requests, such as probes, can
+//! use them without leaving the range of keys and values that the load uses.
 
-/// A number that a load has not used yet. Other crates cannot name this type, so they can neither call nor override
-/// `Load::reserve`.
+/// What to reserve from a load: an unused key number or an unused value. Other crates cannot name this type, so they
+/// can neither call nor override `Load::reserve`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unused<'a> {
-    /// The number in the name of its next key, or of its next group of keys.
+    /// The number in the name of the load's next key, or of its next group of keys.
     Key,
-    /// The next value that it would write to this key.
+    /// The next value that the load would write to the named key.
     Value(&'a str),
 }
 

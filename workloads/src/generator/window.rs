@@ -113,8 +113,9 @@ impl<K> Window<K> {
             .collect()
     }
 
-    /// Takes the next key or value away from the load. There is no next key until the load has replaced one of its
-    /// first keys, because the store may have no others.
+    /// Reserves and returns the next key number, or a key's next value, so that the load never uses it. Returns `None`
+    /// for a new key until the load has replaced one of its initial keys, because the store may support only those
+    /// keys.
     pub(crate) fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
         match wanted {
             Unused::Key if self.last_values.len() == self.slots.len() => None,

@@ -1,6 +1,7 @@
 //! `disks.bin`: the latest changes to the nodes' files, with the bytes that were written.
 //!
-//! Its first line is the JSON of the period that it covers. Each change is a line of JSON, followed by its bytes.
+//! The first line is JSON with the period that the file covers and the number of changes. Each change is a line of
+//! JSON, followed by its bytes.
 
 use std::io::{BufRead, Read, Write};
 
@@ -29,7 +30,7 @@ pub(crate) struct Period {
     pub(crate) to_ns: u64,
 }
 
-/// The contents of a file.
+/// The contents of `disks.bin`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct DiskRecord {
     pub(crate) period: Period,
@@ -44,7 +45,8 @@ pub(crate) fn ring() -> Ring<DiskEvent> {
 }
 
 impl DiskRecord {
-    /// Empties a ring that was offered every change in `period`.
+    /// Moves the events of the ring buffer, which recorded during `period`, into a record. If the buffer dropped events
+    /// at either end, narrows the period to the part that is complete.
     pub(crate) fn take(ring: &mut Ring<DiskEvent>, mut period: Period) -> Self {
         let events = Vec::from(ring.take());
         // The events of one call can have the same time, and the ring may hold only some of them.
@@ -70,7 +72,8 @@ impl DiskRecord {
         Ok(())
     }
 
-    /// Reads what [`Self::write`] wrote. A file that was cut short is an error, because it would hide copies.
+    /// Reads what [`Self::write`] wrote. A truncated file is an error, because the analysis would miss the later writes
+    /// and wrongly conclude that a node had no copy of a value.
     pub(crate) fn read(mut file: impl BufRead) -> Result<Self> {
         let mut line = String::new();
         file.read_line(&mut line)?;

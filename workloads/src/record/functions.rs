@@ -72,7 +72,7 @@ impl FunctionCoverage {
         write_whole(&folder.join(FILE), &serde_json::to_vec(self)?)
     }
 
-    /// What two tests of one program have reached together.
+    /// Combines the coverage of two tests of the same program, keeping the furthest [`Reach`] of each function.
     pub(crate) fn merged(mut self, other: Self) -> Self {
         let mut all = Vec::from_iter(self.functions.into_iter().chain(other.functions));
         all.sort_by_key(|it| it.reach);

@@ -90,7 +90,8 @@ fn described(fault: &FaultSpan) -> String {
     )
 }
 
-/// The nodes that were first seen to lead during `span`, unless the write's life or the quoted log lines show them.
+/// Lists the nodes that were first seen as leader between `from` and `to`. Returns `None` if the report already shows
+/// them, in the timeline of the missed write or in the quoted log lines.
 pub(super) fn new_leaders(
     input: &ReportInput<'_>,
     details: &Details,

@@ -57,7 +57,8 @@ pub(super) fn operations(found: &Counterexample) -> Vec<ProofOperation> {
     operations
 }
 
-/// The operations that prove the headline: those of the counterexample, unless it is about another write or a later read.
+/// Returns the operations that prove the headline. They come from the checker's counterexample, or from the diagnosis
+/// if the counterexample is about a different write or a later read.
 pub(super) fn shown(input: &ReportInput<'_>, diagnosis: Option<&Diagnosis>) -> Vec<ProofOperation> {
     match diagnosis.and_then(|it| it.example.as_ref()) {
         Some(example) if !example.proof.is_empty() => (example.proof.iter())

@@ -201,7 +201,7 @@ impl Brief {
     ) {
         let diagnosis = details.diagnosis.as_ref();
         self.add("Whole run", diagnosis.iter().flat_map(|it| it.extent.clone()));
-        // Later reads only confirm what became of a missed write.
+        // List faults only up to the read that settled the missed write's fate. Later reads merely confirm that fate.
         let missed_at = diagnosis.and_then(|it| Some(it.example.as_ref()?.missed_at));
         let cutoff = missed_at.filter(|at| moments.iter().any(|it| it > at));
         let moments = &Vec::from_iter(moments.iter().map(|it| cutoff.map_or(*it, |at| at.min(*it))));

@@ -12,7 +12,8 @@ use crate::analysis::life::{Event, EventKind, Life};
 use crate::record::traffic::DIAGRAM;
 
 pub(super) const LABEL: &str = "Life of the write";
-/// With the label, the story, the acknowledgement, the leaders and the read, these make ten lines.
+/// The maximum number of lines about individual nodes. The label, the explanation, the acknowledgement, the new leaders
+/// and the read take one line each, which makes at most ten lines in all.
 const NODE_LINES: usize = 5;
 /// The most events in one line. The first and the last ones are listed.
 const MOST_LISTED: usize = 6;
@@ -139,7 +140,8 @@ fn picture(life: &Life, nodes: &[String], has_messages: bool) -> String {
     )
 }
 
-/// With a `value`, the row links to the messages that contain it.
+/// Draws one event as a row of the SVG picture. If `value` is given, the row links to the messages that contain that
+/// value in the traffic diagram.
 fn row(event: &Event, (x, y): (usize, usize), left: usize, value: Option<i64>) -> String {
     let class = match event.kind {
         EventKind::Lost | EventKind::Missed => "loss",

@@ -23,7 +23,8 @@ pub(crate) struct Scope {
     pub(crate) failover: Option<bool>,
     /// Whether a node stops itself on purpose when one of its file calls hangs.
     pub(crate) exits_on_stall: bool,
-    /// The largest value that it can store. Workloads then use no long values beyond it.
+    /// The largest value that the system can store. If it is too small for the long values that are searched for in
+    /// files and messages, workloads use smaller ones.
     pub(crate) max_value: Option<NonZeroU32>,
 }
 

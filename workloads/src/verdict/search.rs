@@ -22,7 +22,8 @@ pub(crate) enum Contribution {
     Unconfirmed,
     /// A user-defined rule reached no verdict, so the run may have violated it.
     RuleOpen,
-    /// The nodes avoided the link faults. They may have done so unnoticed in the other runs too.
+    /// The nodes' traffic bypassed the proxies that inject link faults. The same may have happened unnoticed in the
+    /// other runs.
     Bypassed,
     /// The end of the budget stopped the run, so it counts neither for nor against a pass.
     CutShort,

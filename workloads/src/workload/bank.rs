@@ -1,7 +1,7 @@
 //! The `bank` workload: transfers between accounts must preserve the total.
 //!
-//! It needs real transactions. Emulated ones keep all accounts in one value, whose balances would add up even after a
-//! lost write.
+//! It needs a system with real transactions. Emulated transactions keep all accounts in one value, so the balances
+//! would add up even after a lost write.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;

@@ -82,7 +82,7 @@ impl Generator for Race {
 impl Load for Race {
     fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
         if wanted != Unused::Key {
-            // The value of a race's first client.
+            // A value is wanted. Return 1, which is what the first client in each race to create a key writes.
             return Some(1);
         }
         let key = self.keys();

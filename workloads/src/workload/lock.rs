@@ -37,7 +37,7 @@ fn held(read: &Value) -> Value {
         .map_or_else(|| read.clone(), |held| Value::from(held.trim()))
 }
 
-/// The name under which a worker holds a lock. Each turn is used once.
+/// Returns the owner name under which a worker holds a lock. The name is unique, because no `turn` is used twice.
 pub(super) fn owner(worker: usize, turn: u64) -> Value {
     Value::from(format!("w{worker}.{turn}"))
 }

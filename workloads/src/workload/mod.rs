@@ -193,7 +193,9 @@ pub trait Load: Generator {
         None
     }
 
-    /// Gives up a key or a value that this load would have used, so that a probe of an audit can use it.
+    /// Reserves and returns a key number or a value that this load would have used, and now never will. The probes of
+    /// an audit, which test whether the store still serves each operation, use it instead. Returns `None` if the load
+    /// has none to spare.
     #[doc(hidden)]
     fn reserve(&mut self, _wanted: Unused<'_>) -> Option<i64> {
         None
@@ -288,7 +290,8 @@ impl Workload {
     pub(crate) fn stress(&self) -> Stress {
         match self.name {
             "long-watch" => Stress::Absence,
-            // A compaction would remove most of the events that these watches should see.
+            // Not `Actions`, because a compaction would remove most of the events that this workload's watches should
+            // see.
             "watch" => Stress::Lag,
             _ if self.needs.contains(&"txn") || self.needs.contains(&"create") => Stress::Races,
             _ => Stress::Actions,

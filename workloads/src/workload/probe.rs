@@ -122,7 +122,8 @@ impl Workload {
         }
     }
 
-    /// The same request on the next keys of `load`, if it has any to spare.
+    /// Returns a copy of `request` that uses new keys, which it reserves from `load`. Returns `None` if the load has no
+    /// key to spare.
     pub(crate) fn on_new_keys(&self, request: &Invocation, load: &mut dyn Load) -> Option<Invocation> {
         let mut numbers = BTreeMap::new();
         let mut rename = |key: &str| {
@@ -183,7 +184,8 @@ pub(crate) struct Script<'a> {
     /// The operation whose function and keys are probed.
     pub(crate) request: &'a Invocation,
     pub(crate) load: &'a mut dyn Load,
-    /// The values that the attempt has taken from the load so far, by their place in the script.
+    /// The values that this attempt has reserved from the load so far, by `place`: an index that the script gives to
+    /// each value that it writes. The script is replayed for every step, and must get the same values each time.
     pub(crate) numbers: &'a mut BTreeMap<usize, i64>,
     pub(crate) seen: &'a Seen,
     pub(crate) is_new_key: bool,
@@ -279,7 +281,7 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    /// The number at this place among the attempt's values. It is taken from the load when it is first needed.
+    /// Returns the attempt's value with index `place`. On first use, reserves it from the load as a value for `key`.
     fn number(&mut self, place: usize, key: &str) -> i64 {
         *self.numbers.entry(place).or_insert_with(|| {
             let reserved = self.load.reserve(Unused::Value(key));
@@ -287,18 +289,18 @@ impl<'a> Script<'a> {
         })
     }
 
-    /// The value at this place, for the request's key.
+    /// Like [`Self::number`] for the request's key, but returns a [`Value`].
     fn value(&mut self, place: usize) -> Value {
         Value::Int(self.number(place, &self.request.key))
     }
 
-    /// A step that writes the value at this place, and may fail.
+    /// A step that writes the attempt's value with index `place`, and may fail.
     fn send_value(&mut self, f: &'static str, place: usize) -> Result<&'a Outcome, Step> {
         let value = self.value(place);
         self.send(f, value)
     }
 
-    /// A step that writes the value at this place, and must succeed.
+    /// A step that writes the attempt's value with index `place`, and must succeed.
     fn require_value(&mut self, f: &'static str, place: usize) -> Result<Value, Step> {
         let value = self.value(place);
         self.require(f, value)

@@ -85,7 +85,8 @@ enum Keys {
 }
 
 impl Keys {
-    /// A new key, which has no state, and how often it will be used.
+    /// Returns what the window needs for a new key: its state, which is empty, and the number of steps that will use
+    /// it.
     fn fresh(self, life: Option<u32>, rng: &mut ChaCha12Rng) -> ((), u32) {
         match self {
             Self::ShortLived if life.is_none() => (

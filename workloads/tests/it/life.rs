@@ -1,4 +1,4 @@
-//! Tests the life of a lost write on the small Raft store.
+//! Tests `--trace-writes`, which shows what became of a lost write on each node's disk, on the small Raft store.
 
 use std::fs;
 use std::path::Path;
@@ -40,7 +40,8 @@ class Disk(Disk):
 class Raft:"#,
 );
 
-/// The store loses a write within a few rounds of this storm, which ends the run.
+/// Runs the store, with `change` applied to its source and the bug `reply-by-index`, under a storm of partitions, and
+/// returns the output. The store loses a write within a few rounds, which ends the run early.
 fn lose_a_write(dir: &Path, change: (&str, &str), flags: &str) -> String {
     let storm = json!({"fault": "storm", "with": ["partition", "hold"]});
     let plan = json!({"seed": 1, "length": "5m", "steps": [{"at": "1s", "lasting": "290s", "recovery": "0s", "fault": storm}]});
@@ -67,7 +68,8 @@ fn timeline_agrees_with_the_stores_own_log_and_can_be_rebuilt() {
     assert_eq!(found["story"], "too-few-copies", "{out}");
     assert!(out.contains("Look at the commit rule"), "{out}");
 
-    // The store's clock differs from the history's by one offset, which must put each event within the store's calls.
+    // The store's clock differs from the history's by an unknown constant. Some offset between `least` and `most` must
+    // place every event of the timeline within the call that the store logged for it.
     let (mut least, mut most, mut kinds) = (i64::MIN, i64::MAX, Vec::new());
     let events = found["events"].as_array().unwrap();
     for node in ["n1", "n2", "n3"] {

@@ -147,7 +147,8 @@ fn faults_affect_only_their_links_with_each_kind_of_address() {
     }
 }
 
-/// The proxy does not look up the sender of a connection while all links are healthy.
+/// The proxy does not look up which node opened a connection while all links are healthy, so it must identify the
+/// senders of existing connections when a partition begins.
 #[test]
 fn partition_holds_a_connection_that_was_opened_before_it() {
     let up = Up::start(&[ADVERTISED]);
@@ -333,7 +334,8 @@ fn nodes_that_hide_their_sockets_get_a_verdict_or_the_reason() {
     let dir = folder();
     let run = |flags: &str, code: i32| {
         let mut command = Command::new("setpriv");
-        // Root can read the entries unless it lacks this capability, as it does in a default container.
+        // Root can read the nodes' `/proc` entries unless it lacks CAP_SYS_PTRACE. Drop that capability, as a default
+        // container does.
         command.args(
             nix::unistd::geteuid()
                 .is_root()

@@ -78,7 +78,8 @@ fn crash_of_a_sentinel_is_reported() {
     assert!(matches!(code, Some(1 | 255)) && out.contains("SIGSEGV"), "{out}");
 }
 
-/// Runs the `start.sh` of a system file. Its store runs the shell command `first`, and exits with 42 at any later start.
+/// Runs the `start.sh` of a system file with a stand-in for the store. The stand-in runs the shell command `first` at
+/// its first start, and exits with 42 at any later start, so status 42 shows that the script restarted it.
 fn start_script(system: &str, first: &str) -> ExitStatus {
     let dir = folder();
     let file: toml::Table = system.parse().expect("TOML");

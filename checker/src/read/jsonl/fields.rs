@@ -22,7 +22,7 @@ pub(super) struct Fields {
     pub(super) process: Option<Process>,
     /// The name of a process that is neither a number nor the nemesis.
     pub(super) process_name: Option<Box<str>>,
-    /// The first field with another name for the process, such as `client`.
+    /// The value of the first field whose name is a synonym of `process`, such as `client`.
     process_alias: Option<Value>,
     pub(super) kind: Option<EventKind>,
     /// Whether the event's type starts with a capital letter, as in `INVOKE`. If so, the name of a built-in function is

@@ -33,9 +33,11 @@ pub(super) enum Assumption {
     IgnoredResponse,
     /// A put has a version, as in MIT 6.5840. It counts as a cas.
     VersionedPut,
-    /// A record lacks a boolean that is true in the others. It counts as false.
+    /// A record lacks a boolean field, such as `ok`, that is true in the records that have it. The missing field counts
+    /// as false.
     OmittedFalse,
-    /// A write lacks such a boolean, and has no output at all. It need not count as failed.
+    /// A write lacks a boolean field as in `OmittedFalse`, but also has no output at all. The missing field is not
+    /// taken to be false, because the write may have succeeded.
     UnconfirmedWrite,
 }
 
@@ -220,8 +222,9 @@ impl Meaning {
             .then(|| status_in_output(row, &f, pool))
             .flatten();
         let status = status.or(in_output);
-        // Without an outcome, an HTTP status counts as an error. The text is kept for --missing-key-error,
-        // --mismatch-error and their hints.
+        // A status code that does not mean success becomes the error text, if there is none yet. It makes a record
+        // without an explicit outcome indeterminate, and --missing-key-error, --mismatch-error and their hints match
+        // it.
         let has_code = code.is_some();
         error = error.or(code);
         let is = |role, wanted| row.get(role).and_then(truth) == Some(wanted);
@@ -271,7 +274,8 @@ impl Meaning {
         {
             error.get_or_insert_with(|| "found=false".to_owned());
         }
-        // The output is empty, and no other record shows whether that means false.
+        // If a cas has an empty output, the recorder may have omitted `swapped: false`, but no other record confirms
+        // that. Keep the reply `swapped=absent`, so that --mismatch-error can match it.
         let answers = [Role::Output, Role::Swapped, Role::Success];
         let is_unconfirmed = row.has(Role::Output) && answers.iter().all(|&role| row.get(role).is_none());
         if kind == EventKind::Ok && is_cas(&f) && is_unconfirmed && !mode.is_legacy {
@@ -299,7 +303,8 @@ impl Meaning {
     }
 }
 
-/// Turns a put into a cas if it has a version in its input, and a response of MIT 6.5840. Returns that version.
+/// Rewrites a put as a cas if its input has a version and its response is one of those in the MIT 6.5840 labs, such as
+/// `ErrVersion`. Returns the version that the put requires, or `None` if the row is left unchanged.
 pub(super) fn versioned_put(row: &mut Row, mode: &ReadMode) -> Option<i64> {
     let version = row.get(Role::Version)?.as_int().filter(|it| *it >= 0)?;
     let is_put = matches!(
@@ -327,8 +332,9 @@ pub(super) fn versioned_put(row: &mut Row, mode: &ReadMode) -> Option<i64> {
     Some(version)
 }
 
-/// Leaves only the outcome in the status. Returns the status code of the response, as in `status=404`, if the record
-/// has one that does not mean success.
+/// Separates a response's status code from the operation's outcome. Replaces the row's status by its `outcome` field,
+/// or else clears the status if it is an HTTP code. Returns the replaced status, as in `status=404`, unless it means
+/// success.
 fn take_status_code(row: &mut Row) -> Option<String> {
     let text = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
     let status = row.get(Role::Status).map(text).unwrap_or_default();
@@ -339,7 +345,7 @@ fn take_status_code(row: &mut Row) -> Option<String> {
         None => return None,
     }
     if http == 404 || means_missing_key(&status) {
-        // This matters only if the recorder calls the operation successful.
+        // Mark the key as missing. The mark matters only if the record's outcome says that the operation succeeded.
         row.set(Role::Exists, Value::Bool(false));
     }
     let is_success = http / 100 == 2 || matches!(&*status.to_lowercase(), "" | "0" | "ok" | "success");

@@ -38,7 +38,8 @@ pub(super) enum Role {
     /// The value that a failed cas found.
     Current,
     Rev,
-    /// The version that a write requires. It has this meaning only inside the input.
+    /// The version that the key must have for a write to succeed. A field named `version` gets this role only if it is
+    /// nested in the record's input.
     Version,
     Node,
     Prefix,
@@ -198,13 +199,13 @@ fn is_response(fields: &[(Value, Value)]) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Row {
     fields: [Option<Value>; ROLES],
-    /// The role, path and value of each field that may go unused.
+    /// The role, path and value of each field that interpretation may not use, for the warning about ignored fields.
     names: Vec<(Option<Role>, String, Value)>,
 }
 
 impl Row {
-    /// The fields of a map, and those of its `input` and `output` if they are structures as in Porcupine. `pool` has
-    /// the values of earlier records.
+    /// Builds a row from the fields of a map. If its `input` and `output` are structures, as in Porcupine, their fields
+    /// are added too. `pool` holds the values of earlier records, which help to tell a structure from a stored value.
     pub(super) fn of_map(entries: Vec<(Value, Value)>, mode: &ReadMode, pool: &Pool) -> Result<Row, String> {
         let mut row = Row::default();
         for (name, value) in entries {
@@ -233,7 +234,7 @@ impl Row {
         Ok(row)
     }
 
-    /// Keeps the path and value of a field that is unknown, or that only some functions use.
+    /// Remembers a field for [`Self::unused`], if it has no role, or a role that only some functions use.
     pub(super) fn keep_name(&mut self, role: Option<Role>, field: impl FnOnce() -> (String, Value)) {
         if role.is_none_or(|it| matches!(it, Role::Version | Role::From | Role::To | Role::Prefix)) {
             let (path, value) = field();
@@ -241,8 +242,8 @@ impl Row {
         }
     }
 
-    /// The paths and values of the unknown fields. If the operation `is_write`, also those of the arguments that are
-    /// set but were not taken.
+    /// Returns the paths and values of the fields that have no role. If `is_write`, also returns the arguments, such as
+    /// a version or a prefix, that are set but that interpretation has not removed from the row.
     pub(super) fn unused(&self, is_write: bool) -> impl Iterator<Item = (&str, &Value)> {
         let is_set = move |role| {
             self.get(role)
@@ -292,8 +293,9 @@ impl Row {
         }
     }
 
-    /// Replaces a map by its fields, unless the map is a value in its own right. Says whether it did. With a `pool`,
-    /// a field named `value` is enough, unless an earlier record has the whole map as its value.
+    /// Moves the fields of the map in the `outer` role (input or output) into the row, unless the map is itself a
+    /// stored value. Returns whether it moved them. If `pool` is given, any map with a field named `value` is
+    /// flattened, unless an earlier record has that whole map as its value.
     fn flatten(&mut self, outer: Role, expected: bool, pool: Option<&Pool>) -> bool {
         let Some(map @ Value::Map(entries)) = self.get(outer) else {
             return false;
@@ -321,7 +323,8 @@ impl Row {
                 None if outer == Role::Input && is_named(&name, "version") => Some(Role::Version),
                 role => role,
             };
-            // In a request, these fields of a response are conditions, which are not checked.
+            // A revision or an `exists` flag normally belongs to a response. In a request it is a precondition, which
+            // the checker does not verify, so it is reported as ignored.
             let is_condition = outer == Role::Input && matches!(role, Some(Role::Rev | Role::Exists));
             let is_hidden =
                 role.is_some_and(|role| self.fields[role as usize].as_ref().is_some_and(|it| *it != value));

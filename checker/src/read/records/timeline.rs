@@ -37,7 +37,8 @@ pub(super) struct Timeline {
     /// The time unit given by the names of the time columns, as in `call_ms`.
     unit: Option<Unit>,
     mode: ReadMode,
-    /// For each function and each of [`FLAGS`], whether it is true in every previewed record that has it.
+    /// For each function and each flag in [`FLAGS`], whether the flag is true in every record that has it, among those
+    /// passed to [`Self::preview`].
     always_true: BTreeMap<(String, Role), bool>,
     ignored: Ignored,
     /// For each assumption, the number of records that needed it and the line of the first.
@@ -99,7 +100,8 @@ impl Timeline {
         self.builder.malformed(line, Flaw::Field(problem.into()))
     }
 
-    /// Looks for booleans in one of the first records, before any is added.
+    /// Updates `always_true` with the [`FLAGS`] of one record. It is called for the first records of a file before any
+    /// record is added, so that a flag that is omitted early can be recognized as false.
     pub(super) fn preview(&mut self, entries: Vec<(Value, Value)>) {
         let row = Row::of_map(entries, &self.mode, &self.builder.history.pool).unwrap_or_default();
         let f = function(&row, &self.mode.renames).unwrap_or_default();
@@ -137,7 +139,7 @@ impl Timeline {
         self.assumptions.entry(assumption).or_insert((0, line)).0 += 1;
     }
 
-    /// Notes the fields that are left in a row after it was interpreted.
+    /// Adds the fields that interpreting `row` did not use to the warning about ignored fields.
     fn ignore_rest(&mut self, row: &Row, f: &str) {
         let output = row
             .get(Role::Output)

@@ -1,8 +1,9 @@
 //! The checker of model `scan`.
 //!
-//! It searches for an order of the transactions, within a budget, and reports at most one violation. Without a result
-//! it makes weaker checks, which can prove only read committed. If a violation depends on whether a delete found its
-//! key, and the history does not say, the verdict is unknown.
+//! It searches for an order of the transactions, within a budget, and reports at most one violation. If the search
+//! finds neither an order nor a violation, the checker falls back on weaker checks of the dependencies, which can
+//! establish only read committed. If a violation depends on whether a delete found its key, and the history does not
+//! record that, the verdict is unknown.
 
 mod describe;
 mod flow;

@@ -8,8 +8,9 @@
 //!
 //! A write is newer than everything that its session wrote or read before it. In a history of plain registers, a cas
 //! with an unknown outcome counts only as a write, and a mismatch counts as a read if it reports the value that it
-//! found. A list that merges concurrent appends is an `incompatible-order` under a model without sessions, as in
-//! Elle. Under a model with sessions, other than the two that are checked separately, it makes the verdict unknown.
+//! found. If a store merges concurrent appends to a list, a consistency model without sessions reports
+//! `incompatible-order`, as Elle does. Under a model with sessions, except read-your-writes and monotonic-reads, such a
+//! list makes the verdict unknown.
 
 mod accesses;
 mod describe;

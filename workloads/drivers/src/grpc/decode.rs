@@ -1,8 +1,8 @@
 //! `ordeal-drivers decode`: turns captured gRPC messages into JSON.
 //!
-//! The other end is `workloads/src/client/protos.rs`. The first line of input names the .proto files, and the reply is
-//! their error. Each further line is a [`Request`] followed by a message's bytes, and the reply is the decoded message.
-//! A reply is one line, with a JSON string or `null`.
+//! Its client is `workloads/src/client/protos.rs`. The first line of input names the .proto files, and the reply is
+//! their compilation error, if any. Each further line is a [`Request`] followed by a message's bytes, and the reply is
+//! the decoded message. A reply is one line, with a JSON string or `null`.
 
 use std::io::{self, BufRead, Read, Write};
 
@@ -16,7 +16,7 @@ use super::schema::Protos;
 
 #[derive(Deserialize)]
 struct Request {
-    /// `/package.Service/Method`, unless it was sent before the capture.
+    /// The call's path, `/package.Service/Method`. `None` if the call's headers were sent before the capture began.
     path: Option<String>,
     is_response: Option<bool>,
     length: usize,
@@ -45,7 +45,8 @@ pub(crate) fn serve() -> Result<()> {
     }
 }
 
-/// The message as JSON, if exactly one of the types that it may have declares all of its fields.
+/// Tries to decode `bytes` as each candidate type. Returns the message as JSON if exactly one type declares all the
+/// fields in it.
 fn decode(pool: &DescriptorPool, request: &Request, bytes: &[u8]) -> Option<String> {
     let decoded = candidates(pool, request)
         .into_iter()
@@ -65,7 +66,7 @@ fn decode(pool: &DescriptorPool, request: &Request, bytes: &[u8]) -> Option<Stri
     })
 }
 
-/// The types that the message may have.
+/// Returns the request and response types that fit what is known about the message: its method and its direction.
 fn candidates(pool: &DescriptorPool, request: &Request) -> Vec<MessageDescriptor> {
     let mut types = Vec::new();
     for service in pool.services() {
@@ -82,7 +83,7 @@ fn candidates(pool: &DescriptorPool, request: &Request) -> Vec<MessageDescriptor
     types
 }
 
-/// JSON has no place for unknown fields, so a message that has some must not be shown as JSON.
+/// Whether the schema declares every field of `message`, at any depth. The JSON form would silently drop the others.
 fn is_fully_declared(message: &DynamicMessage) -> bool {
     fn is_declared(value: &Value) -> bool {
         match value {

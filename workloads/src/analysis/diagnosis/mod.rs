@@ -78,7 +78,8 @@ pub(crate) struct Diagnosis {
     /// The nodes involved. Empty stands for all.
     #[serde(skip)]
     pub(crate) nodes: BTreeSet<String>,
-    /// The earlier faults whose effect outlasts them, such as operator actions, or that experiments show to be needed.
+    /// Faults from before the failure that are still relevant: those with lasting effects, such as operator actions,
+    /// and those without which experiments did not reproduce the failure.
     #[serde(skip)]
     pub(crate) lasting_faults: Vec<FaultRecord>,
     /// The last restart of each node of the proof.
@@ -92,7 +93,8 @@ pub(crate) struct Diagnosis {
     hidden: Option<Extent>,
     undecided: Option<Extent>,
     first_wrong_read: Option<WrongRead>,
-    /// It is added later, from the record of the disks.
+    /// What happened to the missed write on each node's disk. It is filled in after the rest of the diagnosis, because
+    /// it needs `disks.bin` as well as the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) life: Option<Life>,
 }
@@ -103,9 +105,11 @@ pub(crate) struct Example {
     pub(crate) write: OpId,
     pub(crate) fate: &'static str,
     pub(crate) misses: Vec<OpId>,
-    /// When the read ended that dates its fate. Later faults play no part in it.
+    /// When the write's decisive miss completed (see `MissedWrite::decisive_miss`). Faults after this time are not
+    /// needed to explain the write's fate.
     pub(crate) missed_at: Nanos,
-    /// The operations to show instead of the counterexample, if that is about another write or a later read.
+    /// The operations to show instead of the checker's counterexample, if the counterexample is about a different write
+    /// or a later read. Otherwise empty.
     pub(crate) proof: Vec<OpId>,
 }
 
@@ -123,7 +127,8 @@ struct Extent {
     /// How many of them a read returned.
     #[serde(skip)]
     returned: u64,
-    /// How many of them count as lost, although they were overwritten while they were missing.
+    /// How many of the writes count as lost although they were overwritten while missing, so that no final read could
+    /// confirm the loss.
     #[serde(skip)]
     overwritten: u64,
     /// When the first and the last of them was acknowledged.
@@ -534,7 +539,8 @@ impl Diagnosis {
         self.state(cause.map(|cause| Candidate { cause, fact }));
     }
 
-    /// Adds to the lasting faults the last one of each kind that the failure is known to need.
+    /// For each fault kind in `needed`, the kinds that the failure is known to require, adds the last such fault before
+    /// the failure to `lasting_faults`, so that the report shows it.
     pub(crate) fn keep_in_view(&mut self, needed: &BTreeSet<String>, faults: &[FaultRecord]) {
         let until = self.example.as_ref().map_or(self.failure.1, |it| it.missed_at);
         let earlier = || faults.iter().filter(|it| it.applied && it.from_ns <= until.0);

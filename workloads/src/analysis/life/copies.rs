@@ -1,7 +1,7 @@
-//! Replays a record of the disks, to find out when each node had a copy of some values.
+//! Replays the recorded changes to the nodes' files, to find out when each node had a copy of each searched value.
 //!
-//! A node has a copy while any of its files has one, so a value that moves from a log into a snapshot is never lost. A
-//! temporary file counts once it has been renamed, because a store that restarts would ignore it.
+//! A node has a copy while any of its files contains the value, so moving a value from a log into a snapshot does not
+//! count as a loss. A temporary file counts only once it has been renamed, because a restarting store would ignore it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,7 +23,7 @@ pub(super) struct Holding {
     pub(super) is_synced: bool,
 }
 
-/// A change in what a node has of a value.
+/// A change in one node's copy of a value: it was written, synced, moved to another file or removed.
 #[derive(Debug, Clone)]
 pub(super) struct Step<'a> {
     pub(super) at: Nanos,
@@ -32,7 +32,7 @@ pub(super) struct Step<'a> {
     pub(super) holding: Option<Holding>,
 }
 
-/// The steps of one value at one node.
+/// All changes to one node's copy of one value, in order of time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Track<'a>(pub(super) Vec<Step<'a>>);
 
@@ -46,7 +46,7 @@ impl<'a> Track<'a> {
         self.step(at)?.holding.as_ref()
     }
 
-    /// The step that removed the last copy, if the node had one before `at` but has none then.
+    /// Returns the step that removed the node's last copy, if the node once had a copy but has none at `at`.
     pub(super) fn loss(&self, at: Nanos) -> Option<&Step<'a>> {
         self.step(at).filter(|step| step.holding.is_none())
     }
@@ -71,12 +71,13 @@ struct File {
 struct Occurrence {
     value: i64,
     bytes: Range<u64>,
-    /// The call that wrote it, or `None` if a sync of it has failed.
+    /// The number of the file call that wrote these bytes. `None` after a failed sync of the file, so that no later
+    /// sync marks them as synced.
     call: Option<usize>,
     is_synced: bool,
 }
 
-/// The value to follow, and its mentions that are no copies.
+/// The value to follow, and the cas operations that can put that value into a file without storing it.
 pub(super) type Target<'m> = (i64, &'m Mentions);
 
 impl<'a> Copies<'a> {
@@ -125,7 +126,8 @@ impl<'a> Disk<'a> {
                 track.push(Step { at, event, holding });
             }
         }
-        // If a cas is written in parts, its mention of the value looks like a copy until its new value follows.
+        // A logged cas may reach the file in several writes. Its expected value then looks like a copy until its new
+        // value follows, so remove the steps that were recorded for that false copy.
         let (value, Mentions { companions, since }) = target;
         if !changed.is_disjoint(companions) && self.holding(value, target).is_none() {
             let track = &mut self.tracks.entry(value).or_default().0;
@@ -160,7 +162,7 @@ impl<'a> Disk<'a> {
 }
 
 impl File {
-    /// Applies an event, and adds the values that it concerns to `changed`.
+    /// Applies an event to this file, and adds the values whose occurrences it may have changed to `changed`.
     fn apply(&mut self, event: &FileEvent, search: &Search, changed: &mut BTreeSet<i64>) {
         match &event.change {
             FileChange::Write { bytes, data_from, .. } => {
@@ -185,7 +187,8 @@ impl File {
         }
     }
 
-    /// Replaces the occurrences that overlap `bytes` by those `found` there. One that is written again stays synced.
+    /// Replaces the occurrences that overlap `bytes` by those `found` there. A synced occurrence stays synced if the
+    /// same value is written again at the same offset.
     fn overwrite(
         &mut self,
         bytes: &Range<u64>,

@@ -11,7 +11,7 @@ use super::story::Facts;
 use super::subject::end;
 use crate::record::traffic::Packet;
 
-/// The names appear in `results.json`, so their meanings must not change.
+/// The kind of a timeline event. The variants' names appear in `results.json`, so their meanings must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum EventKind {
@@ -20,7 +20,8 @@ pub(crate) enum EventKind {
     Synced,
     Moved,
     Lost,
-    /// The copy is gone, but a later value or a form that cannot be searched may have taken its place.
+    /// The copy is gone, but that may be harmless: a later value of the key may have replaced it, or the store may have
+    /// rewritten it in a form that cannot be searched, such as a compressed snapshot.
     Vanished,
     Acknowledged,
     Leader,
@@ -36,7 +37,7 @@ pub(crate) struct Event {
     pub(crate) text: String,
 }
 
-/// The events up to the end of the read, in order of time.
+/// Returns the events of all nodes in order of time, up to the end of the read that missed the write.
 pub(super) fn events(facts: &Facts<'_>, nodes: &[String], packets: &[Packet], search: &Search) -> Vec<Event> {
     let mut events = Vec::new();
     for (node, name) in nodes.iter().enumerate() {
@@ -60,7 +61,8 @@ pub(super) fn events(facts: &Facts<'_>, nodes: &[String], packets: &[Packet], se
 
 type Entry = (Nanos, EventKind, String);
 
-/// The first packet that brought the value to a node before it wrote it, or else the client's request.
+/// Returns the event in which `node` received the value. For the node that the client wrote to, that is the client's
+/// request. For any other node, it is the first packet that brought the value before the node wrote it to a file.
 fn receipt(
     facts: &Facts<'_>,
     node: usize,
@@ -145,13 +147,14 @@ fn promise(facts: &Facts<'_>) -> Entry {
         true => "acknowledged it",
         false => "returned it to a client",
     };
-    // A node may have lost its copy again by then, which its own events show.
+    // Count every node that has had a copy by then. If a node has already lost its copy, a separate event shows that.
     let count = |has: fn(&Holding) -> bool| {
         let had = |step: &Step<'_>| step.at <= at && step.holding.as_ref().is_some_and(has);
         tracks.iter().filter(|track| track.0.iter().any(had)).count()
     };
     let (written, synced, all) = (count(|_| true), count(|it| it.is_synced), tracks.len());
-    // A node in whose files no values are seen may keep them in another form.
+    // If values are not normally found at every node, some nodes may store them in a form that cannot be searched, so
+    // the text claims only what is visible.
     let visibly = if facts.habits.is_replicated {
         ""
     } else {

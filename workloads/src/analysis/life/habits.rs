@@ -1,4 +1,5 @@
-//! What the run's other writes show about a store's files. It decides which statements about one write are facts.
+//! Learns from a sample of the run's other writes how the store normally keeps values in its files. This determines
+//! which conclusions about the missed write are safe to draw.
 
 use checker::history::Nanos;
 use nemesis::disk::internal::FileChange;
@@ -6,21 +7,24 @@ use nemesis::disk::internal::FileChange;
 use super::copies::{Copies, Step, Track};
 use super::subject::{Sample, Subject, end};
 
-/// Fewer other writes show too little.
+/// The minimum number of sampled writes from which conclusions are drawn.
 const FEWEST_SAMPLES: usize = 8;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Habits {
-    /// Whether values reach every node. If not, the store has shards or nodes without data, and no majority applies.
+    /// Whether at least a quarter of the sampled values reached every node. If not, the store is taken to have shards
+    /// or nodes without data, so counting a majority of all nodes would be meaningless.
     pub(super) is_replicated: bool,
     /// Whether a majority of the nodes normally has a copy at the acknowledgement.
     pub(super) awaits_majority: bool,
-    /// Whether a node returned a value after its copies were gone. It may keep values in compressed snapshots.
+    /// Whether a node returned a sampled value after its visible copies were gone. If so, the store keeps values in a
+    /// form that cannot be searched, such as compressed snapshots.
     pub(super) hides_copies: bool,
 }
 
 impl Habits {
-    /// Returns the reason if values cannot be followed through this store's files.
+    /// Derives the habits from the sampled writes. Fails with an explanation if values cannot be reliably found in this
+    /// store's files.
     pub(super) fn of(subject: &Subject<'_>, copies: &Copies<'_>, nodes: &[String]) -> Result<Self, String> {
         let samples = Vec::from_iter(subject.samples.iter().map(|it| (it, copies.tracks(it.value))));
         let count = |test: &dyn Fn(&Sample<'_>, &[Track<'_>]) -> bool| {

@@ -1,7 +1,8 @@
 //! The life of a write that a read missed: which nodes received its value, stored it, and lost it again.
 //!
-//! It is the only analysis that needs more than the history. `copies.rs` follows the value of `subject.rs` through the
-//! record of the disks, `habits.rs` does the same for other writes to learn what can be seen, and `story.rs` concludes.
+//! This is the only analysis that needs more than the history: it also reads the recorded changes to the nodes' files.
+//! `subject.rs` chooses the write, and `copies.rs` follows its value through those changes. `habits.rs` examines other
+//! writes to learn what is normally visible in the files, and `story.rs` classifies what went wrong.
 
 mod copies;
 mod events;
@@ -31,7 +32,7 @@ use crate::record::traffic::Packet;
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Life {
     pub(crate) story: Option<Story>,
-    /// The story in words, or why there is none.
+    /// A sentence that explains `story`, or that says why the write could not be classified.
     pub(crate) sentence: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) value: Option<i64>,
@@ -40,7 +41,7 @@ pub(crate) struct Life {
 }
 
 impl Life {
-    /// The life of the first of the `suspects` that a read missed, if there is one.
+    /// Traces the first write among `suspects` that a read missed. Returns `None` if no read missed any of them.
     pub(crate) fn of(
         history: &History,
         suspects: &[OpId],
@@ -62,7 +63,7 @@ impl Life {
     }
 }
 
-/// Returns the reason if the value cannot be followed.
+/// Follows the subject's value through the nodes' files and packets. Fails with an explanation if that is impossible.
 fn follow(
     history: &History,
     subject: &Subject<'_>,
@@ -106,8 +107,8 @@ fn follow(
     })
 }
 
-/// Searches in the first encoding in which the other writes can be seen. If there is none, returns what was wrong with
-/// the likeliest.
+/// Tries each encoding in turn, and returns the results for the first one in which the sampled writes can be found in
+/// the files. If no encoding works, returns the error for the likeliest one.
 fn find_copies<'a>(
     subject: &Subject<'_>,
     value: i64,
@@ -133,7 +134,8 @@ fn find_copies<'a>(
     attempt(likeliest).or_else(|reason| others.into_iter().find_map(|it| attempt(it).ok()).ok_or(reason))
 }
 
-/// When a node was first seen to lead a term, within a span.
+/// Returns each time between `from` and `to` at which a node was first seen as the leader of a term, with the index of
+/// that node.
 fn new_leaders(conduct: &Conduct, nodes: &[String], (from, to): (Nanos, Nanos)) -> Vec<(Nanos, usize)> {
     let (mut last, mut leaders) = (vec![None; nodes.len()], Vec::new());
     for (at, standing) in conduct.standings.iter().filter(|it| it.1.role != Role::Silent) {

@@ -1,4 +1,5 @@
-//! Finds many values at once in a store's bytes, in the ways that stores commonly spell them.
+//! Searches a store's bytes for many values at once. A *spelling* is one byte sequence that can represent a value, such
+//! as its decimal digits or their base64 form.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -20,13 +21,14 @@ pub(super) enum Encoding {
 }
 
 impl Encoding {
-    /// The one that is least likely to match by chance comes first.
+    /// All encodings, starting with the one that is least likely to match by chance.
     pub(super) const ALL: [Self; 3] = [Self::Text, Self::LittleEndian, Self::BigEndian];
 
     fn spellings(self, value: i64) -> Vec<Vec<u8>> {
         let text = value.to_string().into_bytes();
         let base64 = |shift: usize| {
-            // Only the characters that do not depend on the neighbouring bytes.
+            // Encode the digits at an offset of `shift` bytes within a base64 group, and keep only the characters that
+            // do not depend on the neighbouring bytes.
             let whole = STANDARD.encode([&vec![0; shift][..], &text].concat());
             whole.as_bytes()[(shift * 8).div_ceil(6)..(shift + text.len()) * 8 / 6].to_vec()
         };
@@ -42,7 +44,8 @@ impl Encoding {
 }
 
 pub(super) struct Search {
-    /// Whether some spelling has a prefix with this hash. It rules out nearly all positions.
+    /// Indexed by hash: whether the first [`PREFIX`] bytes of some spelling have that hash. This cheap test rules out
+    /// nearly all positions before `spellings` is consulted.
     filter: Vec<bool>,
     /// The values and their spellings, by prefix.
     spellings: HashMap<u32, Vec<(i64, Vec<u8>)>>,

@@ -1,4 +1,5 @@
-//! Sorts a missed write into one of four stories. If the copies allow several readings, it has none.
+//! Classifies a missed write by what happened to its copies on the nodes' disks. Each of the four explanations is a
+//! [`Story`]. If the evidence is ambiguous, the write gets no story.
 
 use checker::history::{Nanos, Operation, Outcome};
 use serde::Serialize;
@@ -7,7 +8,7 @@ use super::copies::{Copies, Step, Track};
 use super::habits::{Habits, first_steps, holders, synced};
 use super::subject::{Subject, end};
 
-/// The names appear in `results.json`, so their meanings must not change.
+/// Why a read missed a write. The variants' names appear in `results.json`, so their meanings must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Story {
@@ -33,7 +34,7 @@ pub(super) struct Facts<'a> {
 }
 
 impl Facts<'_> {
-    /// The story, and a sentence that tells it and names the code to look at.
+    /// Returns the first story that fits, with a sentence that explains it and says which part of the store to inspect.
     pub(super) fn story(&self) -> Option<(Story, String)> {
         let (story, fact, code) = (self.too_few_copies())
             .or_else(|| self.cas_had_too_few_copies())
@@ -65,7 +66,8 @@ impl Facts<'_> {
                 "the commit rule, and whether it waits for the sync",
             ))?
         } else {
-            // A store that always writes its files late may have had the value in the memory of a majority.
+            // If the store normally acknowledges before a majority has written its files, a majority may have had the
+            // value in memory. Too few copies then prove something only if a majority never wrote the value.
             let is_telling =
                 self.habits.awaits_majority || !self.is_majority(first_steps(self.tracks).count());
             let code = match (0..self.tracks.len()).any(|node| self.erasure(node, promised).is_some()) {
@@ -78,7 +80,8 @@ impl Facts<'_> {
         Some((Story::TooFewCopies, fact, code.to_owned()))
     }
 
-    /// A successful cas is also a write. If that was acknowledged too early, the cas may never have read anything.
+    /// Handles a miss by a successful cas, which is also a write. If the cas was acknowledged before a majority had its
+    /// new value, the fault may lie in that early acknowledgement, and the cas may never have compared anything.
     fn cas_had_too_few_copies(&self) -> Option<(Story, &'static str, String)> {
         let cas = self.subject.read;
         let (_, value) = (self.subject.successors.iter()).find(|(write, _)| write.id() == cas.id())?;
@@ -120,7 +123,8 @@ impl Facts<'_> {
         let code = code
             .iter()
             .filter(|(is_fault, _)| losses().any(|it| it.event.is_fault == *is_fault));
-        // Copies on a majority do not make an entry of an earlier term safe (figure 8 of the Raft paper).
+        // If the leader changed before the write was acknowledged or first read, suspect the commit rule too: copies on
+        // a majority do not make an entry of an earlier term safe (figure 8 of the Raft paper).
         let is_inherited = (self.new_leaders.iter()).any(|(at, _)| *at < end(self.subject.promise));
         let commit_rule = is_inherited.then_some("the commit rule for an earlier leader's entries");
         let fact = match self.is_majority(self.keepers(self.read_end())) {
@@ -136,7 +140,8 @@ impl Facts<'_> {
 
     fn reader_lacked_copy(&self) -> Option<(Story, &'static str, String)> {
         let start = self.subject.read.invoked_at();
-        // A snapshot may have brought the reader a later value without this one.
+        // The story does not apply if the node that was read may hold a later acknowledged write to the key, because a
+        // snapshot can deliver that write without this one.
         let is_acknowledged = |it: Operation<'_>| it.outcome() == Outcome::Ok && end(it) < start;
         let is_fact = self.has_majorities()
             && !self.habits.hides_copies
@@ -151,7 +156,7 @@ impl Facts<'_> {
         is_fact.then_some((Story::ReaderLackedCopy, fact, code))
     }
 
-    /// Whether the reader had a copy, if that did not change during the read.
+    /// Whether the node that was read had a copy throughout the read. `None` if it gained or lost its copy meanwhile.
     pub(super) fn reader_state(&self) -> Option<bool> {
         let (track, start) = (&self.tracks[self.reader], self.subject.read.invoked_at());
         let had_copy = track.holding(start).is_some();
@@ -164,7 +169,8 @@ impl Facts<'_> {
             .then_some(had_copy)
     }
 
-    /// Whether the reader had no copy, and its own or those of a majority had been erased.
+    /// Whether erased copies explain the miss: the node that was read had no copy, and either its own copy had been
+    /// erased or no majority still kept one. A copy that a later value replaced does not count as erased.
     fn is_erased(&self) -> bool {
         let (start, end) = (self.subject.read.invoked_at(), self.read_end());
         let is_replaced =
@@ -174,7 +180,8 @@ impl Facts<'_> {
             && (self.erasure(self.reader, start).is_some() || !self.is_majority(self.keepers(end)))
     }
 
-    /// The step that erased a node's last copy, if it has none at `at`, and no later value of the key took its place.
+    /// Returns the step that erased the last copy at `node`, if the node has no copy at `at`. Returns `None` if a later
+    /// value of the key may have replaced the copy, unless an injected fault removed it.
     pub(super) fn erasure(&self, node: usize, at: Nanos) -> Option<&Step<'_>> {
         let loss = self.tracks[node].loss(at)?;
         (loss.event.is_fault || !self.may_have_successor(node, loss.at, |_| true)).then_some(loss)

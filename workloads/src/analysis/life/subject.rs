@@ -9,35 +9,39 @@ use crate::analysis::versions::{Key, Read, keys};
 use crate::record::disks::Period;
 use crate::workload::SEARCHABLE;
 
-/// The number of other writes that are spread over the record, and of values that were never written.
+/// The maximum number of sampled writes that are chosen evenly across the recorded period. It is also the number of
+/// control values, which no client wrote.
 const SAMPLES: usize = 40;
-/// The number of further writes, which were read longest after they were written.
+/// The number of additional samples: the writes with the longest time between the write and its last read.
 const OLD_SAMPLES: usize = 10;
 
 pub(super) struct Subject<'a> {
     pub(super) write: Operation<'a>,
-    /// `None` if it is too short to search for, or if another write has nearly the same.
+    /// The written value. `None` if it is too short to search for, or if another write's value is the same apart from
+    /// the last digit.
     pub(super) value: Option<i64>,
-    /// The operation whose completion obliges later reads to show the write: itself, or else a read that returned it.
+    /// The operation whose completion obliges later reads to show the write: the write itself, or else a read that
+    /// returned it.
     pub(super) promise: Operation<'a>,
     /// The first read that missed it.
     pub(super) read: Operation<'a>,
-    /// Whether a read returned it after that.
+    /// Whether a read that began after `read` returned the write.
     pub(super) came_back: bool,
-    /// The writes that may have replaced it before that read ended, with their values if those are searchable.
+    /// The writes that may have overwritten `write` before `read` ended, with their values if those are searchable.
     pub(super) successors: Vec<(Operation<'a>, Option<i64>)>,
     pub(super) mentions: Mentions,
     pub(super) samples: Vec<Sample<'a>>,
-    /// Values that no client wrote.
+    /// Values that no client wrote. If one is found in a file, the search matches by chance and cannot be trusted.
     pub(super) controls: Vec<i64>,
 }
 
-/// The cas operations that expected the value, but were not seen to take effect. A log that holds one mentions the value
-/// without having a copy.
+/// The cas operations that expected the followed value, but were not seen to take effect. A log entry for such a cas
+/// contains the value, but that occurrence is only a *mention*, not a stored copy.
 pub(super) struct Mentions {
-    /// Their new values. Each occurrence of one accounts for an occurrence of the expected value.
+    /// The new values of these cas operations. For each occurrence of a new value, one occurrence of the followed value
+    /// is discounted as a mention.
     pub(super) companions: BTreeSet<i64>,
-    /// When the first was invoked.
+    /// When the first of these cas operations was invoked.
     pub(super) since: Option<Nanos>,
 }
 
@@ -50,13 +54,13 @@ pub(super) struct Sample<'a> {
     pub(super) last_read: Option<Operation<'a>>,
 }
 
-/// When an operation that has a response completed.
+/// Returns the operation's completion time, or the largest possible time if it never completed.
 pub(super) fn end(operation: Operation<'_>) -> Nanos {
     operation.completed_at().unwrap_or(Nanos(u64::MAX))
 }
 
 impl<'a> Subject<'a> {
-    /// The first of the `suspects` that a read missed.
+    /// Builds the subject from the first write among `suspects` that a read missed, if there is one.
     pub(super) fn of(history: &'a History, suspects: &[OpId], period: Period) -> Option<Self> {
         let keys = keys(history);
         // Values are compared without their last digit, which a search in base64 may not see.
@@ -113,7 +117,8 @@ fn returning<'a>(key: &Key<'a>, place: usize) -> impl Iterator<Item = Operation<
     reads.map(|read| read.operation)
 }
 
-/// The operation that promised the write at `place`, and the first read that began afterwards and lacks it.
+/// Returns the operation that obliges later reads to show the write at `place` (see `Subject::promise`), and the first
+/// read that began after that operation and missed the write.
 fn first_miss<'k, 'a>(key: &'k Key<'a>, place: usize) -> Option<(Operation<'a>, &'k Read<'a>)> {
     let write = &key.writes[place];
     let acknowledged = write.acknowledged_at().map(|_| write.operation);

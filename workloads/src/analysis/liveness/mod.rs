@@ -68,7 +68,7 @@ pub(super) fn check(
     {
         let is_audited = audits(history).any(|(_, it)| it.is_last);
         let unaudited = (!is_audited).then_some(&run);
-        // A run that a signal stopped has not given the system its full time.
+        // If a signal stopped the run, the system did not get its full time to recover, so no stall is reported.
         let is_stopped = notes(history).any(|(_, note)| matches!(note, Note::CutShort { .. }));
         if excuse.is_none() && !is_stopped {
             let silent = || run.stalled_nodes(final_reads_start(history, conduct), is_audited);
@@ -222,7 +222,8 @@ fn notes(history: &History) -> impl Iterator<Item = (Nanos, Note)> {
     })
 }
 
-/// The finding, if a node kept failing its liveness probe, and for how long the runner was starved meanwhile.
+/// If a node kept failing its liveness probe, returns that finding, and the milliseconds for which the runner was
+/// starved during the failure (see [`starved_ms`]).
 fn unresponsive(history: &History) -> Option<(Incident, u64)> {
     notes(history).find_map(|(at, note)| {
         let Note::Unresponsive { node, lasted_ms, why } = note else {

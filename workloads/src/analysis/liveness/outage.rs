@@ -170,7 +170,9 @@ impl<'a> Outage<'a> {
             _ if !writes && self.extent == Extent::Keys && status == Some(404) => {
                 "If that means that the key is absent, add a rule with `missing = true`"
             }
-            // An audit may last several limits, and a store cannot recover in short breaks from starvation.
+            // Blame the machine unless the audit's time without starvation reaches both the audit's time limit and the
+            // starved time. An audit may last several times its limit, so short breaks between periods of starvation
+            // could add up to the limit without ever letting the store recover.
             _ if self.audit.lasted_ms.saturating_sub(starved_ms) < self.audit.limit_ms.max(starved_ms) => {
                 return Some(format!(
                     "This machine was overloaded for {} of that time, so repeat the run on an idle one",
@@ -185,7 +187,8 @@ impl<'a> Outage<'a> {
         Some(advice.to_owned())
     }
 
-    /// Whether the function works, and the error rejects only keys on which it has never worked.
+    /// Whether the failing function works on some keys, and its error is a rejection that occurs only for keys on which
+    /// the function has never succeeded. That suggests a limit on the number of keys.
     fn rejects_only_new_keys(&self) -> bool {
         let Failure {
             function,

@@ -279,8 +279,8 @@ impl<'a> Healed<'a> {
         ))
     }
 
-    /// Why the run is inconclusive, if it stopped waiting for a function that was still failing. If the run
-    /// `is_stopped` by a signal, a short wait means nothing.
+    /// Returns why the run is inconclusive, if the runner stopped waiting for a function that was still failing. If a
+    /// signal stopped the run (`is_stopped`), a failure that had lasted only briefly is ignored.
     pub(super) fn unrecovered(&self, excuse: Option<&str>, is_stopped: bool) -> Option<String> {
         notes(self.history).find_map(|(at, note)| {
             let Note::Unrecovered {

@@ -36,8 +36,9 @@ pub(super) async fn watch<T>(cluster: &Cluster, requests: impl Future<Output = T
     (result, survey.map(|it| it.functions()()).unwrap_or_default())
 }
 
-/// Prints how many points the system's pattern has, or else suggests patterns for the functions that `ran`. Neither is a
-/// problem, because a hunt also works without functions.
+/// If the system file has a `functions` pattern, prints how many functions match it and how many of them ran. Otherwise
+/// suggests patterns for the functions in `ran`. Neither case fails the doctor's check, because a hunt also works
+/// without holding functions.
 pub(super) fn report(system: &SystemSpec, cluster: &Cluster, ran: &BTreeSet<String>) {
     let traced = block_in_place(|| traced_functions(&cluster.nemesis.lock()));
     let traced = traced.map(|all| Vec::from_iter(all.into_iter().map(|(function, _)| function)));
@@ -63,7 +64,8 @@ pub(super) fn report(system: &SystemSpec, cluster: &Cluster, ran: &BTreeSet<Stri
     }
 }
 
-/// The patterns with the most functions that ran. Each has the number of those, and of all that it matches.
+/// Returns patterns for the packages in which the most functions ran. Each tuple holds the pattern, the number of
+/// matching functions that ran, and the number of all matching functions.
 fn suggestions(all: &[Function], ran: &BTreeSet<String>) -> Vec<(String, usize, usize)> {
     let mut packages = BTreeMap::<String, usize>::new();
     for package in all.iter().filter(|it| ran.contains(&it.name)).filter_map(package) {
@@ -91,7 +93,7 @@ fn package(function: &Function) -> Option<String> {
     let last = name.rfind('/').map_or(0, |slash| slash + 1);
     if let Some(dot) = name[last..].find('.').filter(|_| !is_c(function)) {
         let package = &name[..last + dot];
-        // Only the paths of Go's standard library have no domain.
+        // Apart from `main`, a Go package whose path does not start with a domain belongs to the standard library.
         let is_own = package == "main" || package.split('/').next()?.contains('.');
         return is_own.then(|| format!("{package}."));
     }
@@ -105,7 +107,8 @@ fn package(function: &Function) -> Option<String> {
     }
 }
 
-/// A C compiler also makes names with a dot, such as `append.part.0`.
+/// Whether the function's source is a C file. C compilers generate names with dots, such as `append.part.0`, which must
+/// not be mistaken for Go names.
 fn is_c(function: &Function) -> bool {
     function.file.as_deref().is_some_and(|file| file.ends_with(".c"))
 }

@@ -233,7 +233,7 @@ impl Trial {
         self.expected == Expected::Anything && matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. })
     }
 
-    /// Whether it is a request that must succeed, and whose effect later trials may expect.
+    /// Whether this trial's request must succeed. Later trials may rely on its effect.
     pub(super) fn must_succeed(&self) -> bool {
         self.expected == Expected::Done
     }

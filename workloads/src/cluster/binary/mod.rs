@@ -65,7 +65,8 @@ impl Binary {
         if system.rpcs().next().is_some() {
             drivers()?;
         } else if let Some(protos) = system.protos() {
-            // No client needs these files, so a mistake in them would otherwise show only after the run.
+            // The .proto files are used only to decode captured traffic. Compile them now, because a mistake in them
+            // would otherwise show only after the run.
             ProtoDecoder::start(&drivers()?, &protos)?;
         }
         if let Some(package) = &system.node.cargo {

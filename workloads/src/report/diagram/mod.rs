@@ -147,7 +147,7 @@ impl<'a> Payload<'a> {
         }
     }
 
-    /// In the order in which the script reads them.
+    /// Returns the raw bytes, the summary and the headers, in the order in which `page.js` reads them.
     fn parts(&self) -> [&[u8]; 3] {
         [self.bytes, self.summary.as_bytes(), self.headers.as_bytes()]
     }

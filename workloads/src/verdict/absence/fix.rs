@@ -188,7 +188,8 @@ pub(crate) enum Decision {
     Unmeasured,
     /// A run failed while other runs were in progress, but did not fail when repeated on its own.
     Unconfirmed,
-    /// The budget ended before the `needed` passes with the finding's own seed and fault times. It had `exact` of them.
+    /// The budget ran out too early. Accepting the fix takes `needed` passing runs with the finding's own seed and
+    /// fault times, but there were only `exact` such runs.
     TooFewPasses {
         needed: usize,
         exact: usize,

@@ -8,8 +8,10 @@ use crate::workload::Load;
 
 /// The values that are long enough to be searched for in a node's files. They fit into 24 bits.
 pub(crate) const SEARCHABLE: std::ops::Range<i64> = 1_000_000..10_000_000;
-/// It is coprime to the number of those values, so it reaches each once. It is also near their golden section, so the
-/// values of a run differ before their last digit, which base64 can blend with the next byte.
+/// The step between successive searchable values, modulo the size of [`SEARCHABLE`]. It is coprime to that size, so
+/// every value is used once before any repeats. It is also near 0.618 times that size (the golden section), which
+/// spreads the values evenly, so that a run's values differ in more than their last digit. That matters because base64
+/// can blend the last digit with the next byte.
 const STRIDE: i64 = 5_562_307;
 
 /// Which values a load writes.
@@ -27,7 +29,8 @@ struct Revalued {
     written: i64,
 }
 
-/// `load` must draw each operation on one key, and must take the values that it expects from the outcomes.
+/// Wraps `load` so that it writes `values` instead of its own. Each operation of `load` must use a single key, and the
+/// expected value of each cas must come from earlier outcomes, because the load's own values are never written.
 pub(crate) fn with_values(load: Box<dyn Load>, values: Values) -> Box<dyn Load> {
     Box::new(Revalued {
         load,
@@ -105,7 +108,8 @@ mod tests {
     use crate::system::SystemSpec;
     use crate::workload::{LoadOptions, Workload};
 
-    /// The values of a load's sets and cas operations, and those that the latter expect.
+    /// Draws operations from a workload. Returns the values that they write, and the values that the cas operations
+    /// expect.
     fn drawn(workload: &str, values: Values) -> (Vec<i64>, Vec<i64>) {
         let system = SystemSpec::find("kvnode").expect("built in");
         let options = LoadOptions::for_system(&system, 1, 10, 400);

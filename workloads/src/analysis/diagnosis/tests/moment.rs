@@ -1,4 +1,4 @@
-//! Tests of the moment at which a proof points: its read, its restarts and its earlier faults.
+//! Tests which read a diagnosis uses to date a failure, and which restarts and earlier faults it lists.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Links from a packed page to files that the bundle lacks.
+//! Removes the links in a bundled HTML page that point to files which the bundle omits.
 
 use std::fs;
 use std::io;

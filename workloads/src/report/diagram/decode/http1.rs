@@ -18,7 +18,8 @@ pub(super) struct Http1 {
 impl Http1 {
     /// Reads the head, body or chunk at the start of `bytes`.
     pub(super) fn read(&mut self, bytes: &[u8], contents: &mut Contents) -> Step {
-        // A head comes first, because the response to HEAD announces a body that it does not have.
+        // Try to parse a head even if a body is expected, because the response to a HEAD request announces a body that
+        // it does not have.
         if let Some(length) = self.head(bytes, contents) {
             self.is_confirmed = true;
             return Step::Consumed(length);

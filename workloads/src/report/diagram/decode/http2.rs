@@ -37,7 +37,8 @@ struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// `None` unless the flags, stream and size fit the type. That strictness tells HTTP/2 from other bytes.
+    /// Parses a frame header. Returns `None` unless the flags, stream and size are valid for the frame's type. This
+    /// strictness is what distinguishes HTTP/2 from other bytes.
     fn parse(bytes: &[u8]) -> Option<Self> {
         let [s0, s1, s2, kind, flags, stream @ ..] = *bytes.first_chunk::<HEADER_LENGTH>()?;
         let (size, stream) = (
@@ -96,8 +97,9 @@ pub(super) struct Http2 {
     pending: BTreeMap<u32, Vec<u8>>,
 }
 
-/// A header decoder whose table is full of empty entries. They stand for the headers that were sent before the capture.
-/// The table is indexed from its newest entry, so all later entries get their right indexes.
+/// Returns an HPACK decoder whose dynamic table is filled with empty entries, as placeholders for the headers that were
+/// sent before the capture began. HPACK indexes the table from its newest entry, so the entries that are added later
+/// still get their correct indexes.
 fn primed_decoder() -> loona_hpack::Decoder<'static> {
     const EMPTY_ENTRY: [u8; 3] = [0x40, 0, 0];
     const MOST_ENTRIES: usize = 128;
@@ -181,7 +183,8 @@ impl Http2 {
         let mut rest = &bytes[..];
         while let Some(length) = grpc_length(rest).filter(|length| *length <= rest.len()) {
             let side = self.side(header.stream, calls);
-            // The messages of a long-lived call come without their request's headers.
+            // Label the message with its call's path, unless the request line is already shown. The later messages of a
+            // streaming call arrive without headers.
             let has_request_line = side.is_response == Some(false) && !contents.parts.is_empty();
             if let Some(path) = side.path.as_ref().filter(|_| !has_request_line) {
                 contents.label(path.clone());

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use rmpv::ValueRef;
 
-/// How many payloads deep the decoding goes.
+/// The maximum depth to which payloads nested in other payloads are decoded.
 const DEEPEST: usize = 12;
 /// The deepest nesting within one MessagePack value, as its decoder counts it.
 const DEEPEST_MESSAGEPACK: usize = 32;
@@ -19,8 +19,8 @@ struct Framing {
     /// The size of the length before each record.
     width: usize,
     length_of: fn(&[u8]) -> u64,
-    /// The most other bytes around a record, such as a type and a count. A narrow length occurs by chance more often, so
-    /// it allows fewer.
+    /// The maximum number of unexplained bytes, such as a type and a count, before or after a record. A short length
+    /// prefix matches by chance more often, so it allows fewer such bytes.
     longest_gap: usize,
 }
 
@@ -66,7 +66,7 @@ fn structured(bytes: &[u8], depth: usize) -> Option<String> {
     }
 }
 
-/// The bytes in a field of a payload that is `depth` deep, if they have a known format.
+/// Decodes the bytes of one field, in a payload at nesting level `depth`. Returns `None` if their format is unknown.
 fn readable_field(bytes: &[u8], depth: usize) -> Option<String> {
     structured(bytes, depth + 1).or_else(|| as_text(bytes).map(|text| format!("{text:?}")))
 }
@@ -77,7 +77,8 @@ fn field(bytes: &[u8], depth: usize) -> String {
 
 /// Replaces each JSON string that holds base64 with `base64(…)` around its decoded contents.
 pub(super) fn expand_base64(json: &str, depth: usize) -> String {
-    // What lies between two strings has punctuation, so a piece that is valid base64 is always inside a string.
+    // Split at every quote without tracking which pieces are strings. The text between two JSON strings contains
+    // punctuation, so a piece that is valid base64 is always inside a string.
     let mut pieces = json.split('"').peekable();
     let mut text = pieces.next().unwrap_or_default().to_owned();
     while let Some(piece) = pieces.next() {
@@ -106,14 +107,16 @@ fn from_base64(string: &str, depth: usize) -> Option<String> {
         .decode(standard)
         .ok()
         .filter(|it| !it.is_empty())?;
-    // A name or an id decodes to random bytes, half of which are ASCII.
+    // A name or an id that merely looks like base64 decodes to random bytes, only half of which are ASCII. A much
+    // higher share suggests real base64.
     let is_mostly_ascii =
         bytes.len() >= 12 && bytes.iter().filter(|it| it.is_ascii()).count() * 5 > bytes.len() * 4;
     readable_field(&bytes, depth)
         .or_else(|| (is_mostly_ascii || string.ends_with('=')).then(|| opaque(&bytes)))
 }
 
-/// A sequence of MessagePack values. Almost any byte is a value, so maps and arrays must make up a third of them.
+/// Decodes the bytes as a sequence of MessagePack values. Almost any byte is a valid value, so the result is accepted
+/// only if at least a third of the values are maps or arrays that look like records.
 fn messagepack(mut bytes: &[u8], depth: usize) -> Option<String> {
     let mut values = Vec::new();
     while !bytes.is_empty() {
@@ -146,7 +149,7 @@ fn messagepack_value(value: &ValueRef<'_>, depth: usize) -> String {
     }
 }
 
-/// A protobuf message, with field numbers for names.
+/// Decodes the bytes as a protobuf message without a schema, showing field numbers in place of names.
 pub(super) fn protobuf(mut bytes: &[u8], depth: usize) -> Option<String> {
     enum Wire<'a> {
         Number(u64),
@@ -190,7 +193,8 @@ fn big_endian(bytes: &[u8]) -> u64 {
 }
 
 impl Framing {
-    /// The records, with the bytes between them shown as they are.
+    /// Decodes `bytes` as a series of length-prefixed records, and shows the bytes between the records undecoded.
+    /// Returns `None` if the bytes do not fit this framing.
     fn records(&self, mut bytes: &[u8]) -> Option<String> {
         let mut texts = Vec::new();
         let gaps = || 0..=self.longest_gap;
@@ -208,7 +212,7 @@ impl Framing {
         Some(texts.join(" "))
     }
 
-    /// The record whose length starts here, and the bytes after it.
+    /// Decodes the length-prefixed record at the start of `bytes`. Returns its text and the remaining bytes.
     fn record<'a>(&self, bytes: &'a [u8]) -> Option<(String, &'a [u8])> {
         let (prefix, rest) = bytes.split_at_checked(self.width)?;
         let (record, rest) = rest.split_at_checked(usize::try_from((self.length_of)(prefix)).ok()?)?;

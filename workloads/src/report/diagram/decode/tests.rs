@@ -99,7 +99,8 @@ fn gap_in_the_capture_drops_an_incomplete_body() {
 
 #[test]
 fn grpc_messages_are_named_by_their_request() {
-    // POST, and a path that enters the table. The second request names that entry.
+    // These HPACK bytes encode POST and a path that is added to the dynamic table. The second request refers to that
+    // table entry.
     let headers = frame(1, 4, 1, b"\x83\x44\x09/r.R/Send");
     let (data, again) = (frame(0, 0, 1, &grpc(PUT)), frame(1, 4, 3, b"\x83\xbe"));
     let padded = frame(0, 8, 1, &[&[2], &grpc(b"\x08\x07")[..], &[0, 0]].concat());
