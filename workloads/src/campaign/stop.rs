@@ -1,4 +1,4 @@
-//! When a run in progress is stopped because its campaign's budget has ended.
+//! The times at which a run in progress is interrupted or killed, because its campaign's budget has ended.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ const CHECK: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Stop {
     At(Instant),
-    /// The run is also killed if it has not exited soon afterwards.
+    /// Like `At`, but the run is also killed if it has not exited [`CHECK`] after the SIGINT.
     Deadline(Instant),
 }
 
@@ -19,7 +19,7 @@ impl Stop {
         at
     }
 
-    /// When the run is killed, if it is.
+    /// Returns when to kill the run, or `None` if it only gets a SIGINT.
     pub(super) fn kill_at(self) -> Option<Instant> {
         matches!(self, Self::Deadline(_)).then(|| self.at() + CHECK)
     }

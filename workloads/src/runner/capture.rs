@@ -104,7 +104,8 @@ fn save(dir: &Path, name: &str, write: impl FnOnce(&mut dyn Write) -> Result<()>
     }
 }
 
-/// Writes a file of a run that has been checked.
+/// Writes the file `name` in `dir`, and gives it its final name at once. For use after the run has been checked, when
+/// it is known that the file is to be kept.
 pub(super) fn keep(dir: &Path, name: &str, write: impl FnOnce(&mut dyn Write) -> Result<()>) {
     save(dir, name, write);
     settle(dir, name, true);

@@ -1,4 +1,5 @@
-//! Records the changes to the nodes' files in memory, and follows a missed write through them if the run is invalid.
+//! Keeps an in-memory record of the changes to the nodes' files. If the run is invalid because a read missed a write,
+//! that record is used to trace what happened to the write on each disk.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -29,7 +30,8 @@ pub(super) struct DiskCapture {
 }
 
 impl Run<'_> {
-    /// Returns `None` unless the run traces its writes, and every node has a simulated disk.
+    /// Starts recording the changes to the nodes' files. Returns `None` unless the run traces its writes, and every
+    /// node has a simulated disk.
     pub(super) fn start_disk_capture(&self, recording: &Recording) -> Option<DiskCapture> {
         let lab = self.cluster.lab().filter(|_| self.config.traces_writes())?;
         let (ring, zero) = (
@@ -65,8 +67,9 @@ impl DiskCapture {
     }
 }
 
-/// The life of the write that an invalid run has missed. A run that has just ended passes its `record`, which is then
-/// stored. Otherwise the stored one is read.
+/// For an invalid run, traces the write that a read missed through the recorded disk changes and packets. A run that
+/// has just ended passes its `record` of the disks, which is then saved in `dir`. Without one, the record is read from
+/// `dir`.
 pub(super) fn life(
     dir: &Path,
     input: &ReportInput<'_>,

@@ -40,7 +40,8 @@ pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deplo
     let (mut plain, nodes) = (plan.clone(), nemesis.nodes());
     for (number, step) in (1..).zip(&mut plain.steps) {
         if let Some(hold) = Hold::of(&step.fault) {
-            // The other needs of a hold were checked with the settings.
+            // Check a hold as a pause of the same target. Its other requirements were checked when the run's settings
+            // were validated.
             step.fault = FaultKind::Pause { target: hold.target }.into();
         } else if storm::parts(&step.fault).is_some() {
             let mut faults = storm::components(&step.fault);

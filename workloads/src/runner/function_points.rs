@@ -1,7 +1,8 @@
-//! The choice of the next function to hold.
+//! Chooses the next function in which to hold (block) a thread of the system under test.
 //!
-//! A sweep makes one pass for each of its events. In a pass it waits at all functions that are still due, and holds
-//! whichever a thread enters first. The pass is over when the situation reaches none of them.
+//! A sweep makes one pass over the functions for each event that is to happen during a hold, such as a kill. Each try
+//! waits at all functions that the pass has not held yet, and holds whichever a thread enters first. The pass ends when
+//! a try reaches none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +21,9 @@ pub(super) struct FunctionSweep {
 }
 
 impl FunctionSweep {
-    /// Continues after the holds in `sweep.tried`. Other situations leave out the functions `of_load`, because the load
-    /// would always reach those first.
+    /// Creates a sweep over `all` functions that continues after the holds in `sweep.tried`. `of_load` lists the
+    /// functions that run under ordinary load. A sweep during any other situation, such as an election, skips them,
+    /// because the load would always reach them first.
     pub(super) fn new(sweep: &Hold, all: impl Iterator<Item = String>, of_load: &BTreeSet<String>) -> Self {
         let mut sweep = sweep.clone();
         if sweep.meanwhile.is_empty() {
@@ -52,14 +54,15 @@ impl FunctionSweep {
             meanwhile: vec![events[event].clone()],
             ..self.sweep.clone()
         };
-        // There are hundreds of functions, so these tries end without a restart or a further election.
+        // There are hundreds of functions, so save time: skip the restart and the forced election that normally follow
+        // a hold to expose the node's state.
         if hold.during == During::Load && matches!(events[event], Meanwhile::LeaderChange | Meanwhile::Load) {
             hold.with.clear();
         }
         (hold, due.map(|(name, _)| name.clone()).collect())
     }
 
-    /// Takes note of a try whose situation has happened.
+    /// Records a try in which the situation happened. If the try held no function, the current pass ends.
     pub(super) fn record(&mut self, executed: &Hold) {
         match (&executed.point, executed.meanwhile.first()) {
             (point @ HoldPoint::Function { .. }, Some(event)) => self.count(point, event),

@@ -261,8 +261,8 @@ fn plan_faults(config: &Settings, cluster: &Cluster, dir: &RunDir) -> Result<Sch
 }
 
 impl Run<'_> {
-    /// The test itself, from a cluster whose processes have started to a complete history. Returns the record of the
-    /// disks, if there is one.
+    /// Runs the test, from a cluster whose processes have started until the history is complete. Returns the recorded
+    /// changes to the nodes' files, if the run traced them.
     async fn go(self, signals: &Signals, live: &Arc<Live>) -> Result<Option<DiskRecord>> {
         let client = self.cluster.client(&self.config.system, self.config.timeout)?;
         let startup = self.await_cluster(&client, signals).await?;

@@ -1,4 +1,5 @@
-//! The file calls that a run has seen in each situation, and the choice of the next hold among them.
+//! Tracks the file system calls that a run has seen in each situation, such as an election, and chooses the call at
+//! which a sweep holds a node next.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,22 +11,23 @@ use crate::finding::file_pattern;
 
 /// The name of the file in a run's folder that has [`Untried`].
 pub(crate) const UNTRIED_FILE: &str = "untried-holds.json";
-/// The holds that are known and were not tried, in words, by the family and the situation of their sweep.
+/// Descriptions of the holds that were discovered but not tried. The key names the sweep by its fault family and
+/// situation, as in `hold-call during the load`.
 pub(crate) type Untried = BTreeMap<String, Vec<String>>;
 
-/// What a run has learned about its points.
+/// The points at which a run could hold a node, and the holds that it has tried.
 #[derive(Debug, Default)]
 pub(super) struct Points {
     /// How often each call has occurred. Files that differ only in a number or a random part share a pattern.
     seen: BTreeMap<During, BTreeMap<(FileCall, String), u32>>,
     /// The holds that the run has armed, whether or not they caught anything.
     tried: Vec<(During, HoldPoint, Meanwhile)>,
-    /// For each kind of sweep that has ended, the combinations that it has left.
+    /// For each kind of sweep that has ended, the combinations of point and event that it did not try.
     untried: Untried,
 }
 
 impl Points {
-    /// Adds the calls of one occurrence of a situation.
+    /// Adds the file calls that were observed during one occurrence of a situation.
     pub(super) fn add(&mut self, during: &During, calls: BTreeMap<(FileCall, PathBuf), u32>) {
         let seen = self.seen.entry(during.clone()).or_default();
         for ((call, path), count) in calls {
@@ -35,7 +37,8 @@ impl Points {
         }
     }
 
-    /// The next hold of a sweep. Its point is [`HoldPoint::Nothing`] while none is known.
+    /// Returns the next hold of a sweep, and marks it as tried. While no point is known, its point is
+    /// [`HoldPoint::Nothing`], and the try only observes which calls occur.
     pub(super) fn next(&mut self, sweep: &Hold) -> Hold {
         let first = self.combinations(sweep).into_iter().next();
         let (_, point, event) = first.unwrap_or((0, HoldPoint::Nothing, Meanwhile::Load));
@@ -49,7 +52,7 @@ impl Points {
         }
     }
 
-    /// Notes that a sweep has ended, and returns what all sweeps so far have left.
+    /// Records which holds `sweep` has left untried at its end. Returns the untried holds of all sweeps so far.
     pub(super) fn untried(&mut self, sweep: &Hold) -> &Untried {
         let left = self
             .combinations(sweep)
@@ -65,10 +68,11 @@ impl Points {
         &self.untried
     }
 
-    /// Each point of a sweep with each of its events, and how often that was tried.
+    /// Returns every combination of a sweep's points and events, each with the number of times that it was tried.
     ///
-    /// The combination that was tried least comes first. Among equals, calls that change a name or a length come before
-    /// syncs and writes, which random faults often hit. Then the order of the events decides, and then the rarest call.
+    /// The combination that was tried least comes first. Among equals, calls that change a file's name or length come
+    /// before syncs and writes, which random faults often hit anyway. Remaining ties go to the earlier event in
+    /// `sweep.meanwhile`, and then to the rarer call.
     fn combinations(&self, sweep: &Hold) -> Vec<(usize, HoldPoint, Meanwhile)> {
         let mut points = Vec::new();
         if sweep.point == HoldPoint::EachCall {
@@ -84,7 +88,8 @@ impl Points {
                 points.extend(sides.map(|point| (point, *call >= FileCall::Fsync, *count)));
             }
         } else if sweep.during != During::Snapshot || self.seen.contains_key(&sweep.during) {
-            // Some connection is caught in any case, so first make sure that the store transfers snapshots at all.
+            // A connection hold catches some connection even if no snapshot is sent. So for snapshots, offer this point
+            // only after a try has shown that the system transfers them.
             points.push((sweep.point.clone(), false, 0));
         }
         let events = if sweep.meanwhile.is_empty() {

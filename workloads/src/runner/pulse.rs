@@ -18,8 +18,8 @@ use crate::simulation::{guest, idle};
 const PULSE: Duration = Duration::from_millis(100);
 /// Sleeps per measurement window. The runner is starved if they take over 1.5 times as long as requested.
 const WINDOW: u32 = 10;
-/// The parts of each sleep. A container that has used up its CPU quota is stopped for the rest of a period of 100 ms,
-/// which would not delay a single sleep of that length.
+/// The number of shorter sleeps that each sleep is split into, to detect CPU throttling. A container that has used up
+/// its CPU quota is stopped for the rest of a 100 ms period, which would not delay a single sleep of that length.
 const PARTS: u32 = 4;
 
 /// Runs until it is dropped. A history that cannot be written ends the load.

@@ -38,7 +38,7 @@ impl Recording {
             .or_else(|| self.observer.ended_by())
     }
 
-    /// Keeps the rest of the run from displacing the items of `ring` that explain its violation.
+    /// Freezes `ring` as soon as a violation is detected, so that later items cannot evict those that explain it.
     pub(super) fn freeze_at_violation<T: Send + 'static>(&self, ring: Arc<Mutex<Ring<T>>>) {
         let mut violation = self.violation.clone();
         tokio::spawn(async move {

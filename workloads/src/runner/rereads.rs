@@ -104,7 +104,8 @@ impl Generator for Rereads {
                 self.reading.insert(context.worker);
                 return at_once(context, pending.reads.pop_front().expect("it is not empty"));
             } else if is_exclusive {
-                // The load's clock goes back after an audit, so a reread may still be in flight.
+                // Wait no longer than the exclusive period. The load's clock goes back after an audit, so that period
+                // can apply again while a later reread is in flight, and `next_attempt` is then `u64::MAX`.
                 let until = Nanos(pending.next_attempt.0.min(pending.since.0 + EXCLUSIVE_NS));
                 return Next::Wait { until };
             }

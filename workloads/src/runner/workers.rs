@@ -225,7 +225,8 @@ impl Workers {
                 break;
             }
             let is_write = is_mutation(invocation.f, &invocation.value);
-            // The write was generated before a quiet period began, and could repair what the reads are to find.
+            // Drop a write that was generated just before a read-only (quiet) period began. It could repair the bad
+            // state that the reads are meant to find.
             if is_write
                 && !is_probe
                 && self.follows_storms

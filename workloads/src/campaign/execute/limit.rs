@@ -24,7 +24,7 @@ pub(crate) struct Limit {
     most: usize,
     /// Whether the number of clusters is derived from the machine's resources.
     is_fitted: bool,
-    /// Whether it follows the current load of the machine, instead of the mean of earlier runs.
+    /// Whether the number of clusters follows the machine's current load, instead of the mean usage of earlier runs.
     is_throttled: bool,
     /// Whether two clusters might use the same file or server, because a system file does not allow parallel runs.
     pub(super) may_collide: bool,
@@ -59,8 +59,8 @@ impl Limit {
         }
     }
 
-    /// Returns a limit for runs whose needs differ widely, as in a hunt. Their mean says little about the next run, so
-    /// a [`Throttle`] decides how many the processors serve.
+    /// Adapts this limit to runs whose processor usage differs widely, as in a hunt. Their mean usage says little about
+    /// the next run, so a [`Throttle`] decides how many clusters run at once. A fixed limit is left unchanged.
     pub(crate) fn throttled(self) -> Self {
         Self {
             is_throttled: self.is_fitted,
@@ -83,7 +83,8 @@ impl Limit {
     }
 }
 
-/// A number of clusters that follows the load of the last second, so that the processors are busy and no cluster starves.
+/// A limit on the number of clusters that is adjusted to the processor usage of the last second, so that the processors
+/// are busy but no cluster is starved of processor time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Throttle(usize);
 
@@ -92,8 +93,9 @@ impl Throttle {
         Self(machine.processors * 2)
     }
 
-    /// The next number, after `running` clusters have used this many `processors`. If the machine is full, the next run
-    /// that ends is not replaced.
+    /// Returns the adjusted limit, given that the `running` clusters have just used this many `processors`. If the
+    /// machine is full or a cluster is starved, the limit drops below `running`, so the next run that ends is not
+    /// replaced. Otherwise it leaves room for more clusters.
     pub(super) fn after(self, machine: Machine, running: usize, processors: f64, is_starved: bool) -> Self {
         if is_starved || processors > machine.processors as f64 * FULL {
             Self(self.0.min(running.saturating_sub(1)).max(1))
@@ -117,8 +119,8 @@ fn processors_of(runs: &[Usage]) -> f64 {
         .max(LEAST_PROCESSORS)
 }
 
-/// Returns how many clusters fit the machine, if each needs this many `processors` and the memory that `runs` have used.
-/// Returns 0 if no run has been measured yet.
+/// Returns how many clusters fit the machine, if each needs this many `processors` and the memory that `runs` have
+/// used. Returns 0 if no run has been measured yet.
 fn fitting(machine: Machine, processors: f64, runs: &[Usage]) -> usize {
     let by_processors = (machine.processors as f64 / processors).round();
     let memory = runs.iter().map(|it| it.memory).max().unwrap_or(0).max(1);

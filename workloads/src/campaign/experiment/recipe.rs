@@ -184,7 +184,8 @@ impl Recipe {
         self.keeping_kinds(|other| other == kind)
     }
 
-    /// The recipe with only some kinds of fault. A storm or a hold loses its parts of the other kinds.
+    /// Returns the recipe with only the kinds of fault that `keep` accepts. A storm or a hold combines several kinds,
+    /// and loses only the parts that `keep` rejects.
     fn keeping_kinds(&self, keep: impl Fn(&str) -> bool) -> Self {
         let mut recipe = self.clone();
         recipe.plan.steps.retain_mut(|step| {

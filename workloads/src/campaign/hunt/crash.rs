@@ -96,15 +96,16 @@ impl Planned {
         })
     }
 
-    /// Whether the stage should start now. It keeps a processor busy, so a cluster first gets its other runs: until they
-    /// have tried everything, or until the next one would leave less than half of the budget (`left`).
+    /// Whether the crash stage should start now. In a single-node hunt, it starts at once. Otherwise it waits for the
+    /// ordinary runs, because it keeps a processor busy. It is then due once the startup time has been measured, and
+    /// either the hunt has tried everything or at most half of the budget would be `left` after the next run.
     pub(super) fn is_due(&self, is_measured: bool, left: Duration, has_tried_all: impl Fn() -> bool) -> bool {
         self.is_main || is_measured && (left <= self.budget / 2 || has_tried_all())
     }
 
-    /// Returns the job that runs the stage, or `None` if there is too little time for it. `left` is the hunt's remaining
-    /// budget, and `width` is the number of clusters that run at once. `startup` is the store's startup time, or `None`
-    /// if no run has measured it yet.
+    /// Returns the job that runs the stage, or `None` if there is too little time for it. `left` is the hunt's
+    /// remaining budget, and `width` is the number of clusters that run at once. `startup` is the store's startup time,
+    /// or `None` if no run has measured it yet.
     pub(super) fn job(
         &self,
         out: &Path,

@@ -24,7 +24,7 @@ pub(super) struct Executed {
     pub(super) unfired: BTreeSet<String>,
     /// The faults that waited for an event, with their outcomes.
     pub(super) points: Vec<FaultSpec>,
-    /// The holds that it tried.
+    /// The holds that the run tried.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) holds: Vec<FaultSpec>,
     /// `None` unless the run is invalid, and a fault preceded the violation.
@@ -70,7 +70,8 @@ impl Executed {
         };
         let mut latest = Duration::ZERO;
         for step in executed {
-            // A sweep is executed as one step for each of its holds.
+            // A planned sweep is executed as one step for each hold that it tries, so any executed hold matches any
+            // planned one.
             let is_hold = |step: &FaultStep| matches!(step.fault.kind, FaultKind::Hold { .. });
             course.holds.extend(is_hold(step).then(|| step.fault.clone()));
             let is_same =

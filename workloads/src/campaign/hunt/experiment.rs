@@ -86,7 +86,7 @@ impl Experiment {
         self.scenarios_within(usize::MAX).any(is_continued)
     }
 
-    /// Whether it has no faults.
+    /// Whether the run has no faults.
     pub(super) fn is_calm(&self) -> bool {
         self.faults == Faults::Planned(Vec::new())
     }
@@ -234,7 +234,7 @@ impl Entry {
         }
     }
 
-    /// Whether the end of the budget stopped it before it had a verdict.
+    /// Whether the run was stopped before it had a verdict, as happens when the hunt's budget ends.
     pub(super) fn is_cut_short(&self) -> bool {
         self.observation.is_stopped && matches!(self.trial.verdict, Verdict::Unknown(_)) && !self.is_finding()
     }

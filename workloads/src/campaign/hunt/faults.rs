@@ -43,7 +43,7 @@ pub(super) struct FaultSet {
     pub(super) roles: Vec<Vec<FaultSpec>>,
     /// The parts that a storm may have.
     pub(super) storm: Vec<StormPart>,
-    /// Whether the scope allows every kill.
+    /// Whether the system and its cluster allow the kills that a storm makes ([`StormPart::Kill`]).
     may_kill: bool,
     /// The families of holds that the user chose. `None` if the user chose no faults, which allows all.
     chosen_holds: Option<Vec<&'static str>>,
@@ -259,8 +259,9 @@ impl FaultSet {
         set
     }
 
-    /// For each group of processes that may share a lock, two turns of simultaneous pauses. The holder is unknown, and
-    /// another process must be running to take the lock from it. So a turn pauses half of a role, or all clients but one.
+    /// Returns the pauses that can make a lease expire. Each group of processes that may share a lock gets two turns,
+    /// and a turn is a list of pauses that start together. The lock's holder is unknown, and another process must keep
+    /// running to take the lock over, so a turn pauses half of a role's members, or all clients but one.
     pub(super) fn lease_holders(&self) -> Vec<Vec<Vec<FaultSpec>>> {
         let clients = self
             .named(&["pause-client"])
@@ -284,7 +285,7 @@ impl FaultSet {
         self.faults.iter().any(|it| killed(it) == Some(Target::All))
     }
 
-    /// Whether it promises to survive any kill, and to recover from it.
+    /// Whether the system promises to survive any kill, and to recover from it.
     pub(super) fn survives_kills(&self) -> bool {
         self.may_kill && self.survives_outage() && named("kill").iter().all(|it| self.permits(it))
     }

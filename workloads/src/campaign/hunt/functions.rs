@@ -1,4 +1,5 @@
-//! The functions that a hunt has reached: its `functions.json`, and their section of `hunt.html`.
+//! Function coverage of a hunt: which of the system's functions ran or were held. Writes the hunt's `functions.json`,
+//! and renders the matching section of `hunt.html`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,14 +10,15 @@ use anyhow::Result;
 use crate::record::functions::{FunctionCoverage, Reach, TracedFunction};
 use crate::report::Escaped;
 
-/// Adds the functions of the run in `folder` to those of the hunt in `out`.
+/// Merges the function coverage of the run in `folder` into that of the hunt in `out`.
 pub(super) fn add_run(out: &Path, folder: &Path) -> Result<()> {
     let both = [out, folder].into_iter().filter_map(FunctionCoverage::read);
     both.reduce(FunctionCoverage::merged)
         .map_or(Ok(()), |all| all.write(out))
 }
 
-/// One entry for each source file. The files with the most functions that never ran come first.
+/// Renders the coverage as HTML, with one entry for each source file. The files with the most functions that never ran
+/// come first.
 pub(super) fn html(coverage: &FunctionCoverage) -> String {
     let mut files = BTreeMap::<&str, Vec<&TracedFunction>>::new();
     for traced in &coverage.functions {

@@ -1,4 +1,8 @@
-//! The plans of the holds of file calls, connections and functions. Each is one sweep, which continues where the last one stopped.
+//! Plans the runs that hold a node: they block it at a point (a file system call, a connection or a function) while an
+//! event such as a kill or a leader change happens.
+//!
+//! The plans consist of sweeps. A sweep tries one combination of point and event after another, and continues where the
+//! sweeps of earlier runs stopped.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,39 +17,39 @@ use super::space::Space;
 use super::timeline::Timeline;
 use crate::config::hold::Hold;
 
-/// A sweep lasts for this many failovers and restarts, within [`LENGTHS`].
+/// A sweep is given time for this many failovers and as many restarts, clamped to [`LENGTHS`].
 const PACE: u32 = 12;
 const LENGTHS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
 
-/// The calls of a node that receives a snapshot.
+/// Plans a sweep over the file calls that a node makes while it receives a snapshot.
 pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
     has_snapshots(plan).then_some(())?;
     sweep_calls(plan, During::Snapshot, Target::All)
 }
 
-/// The calls of the nodes that elect a leader.
+/// Plans a sweep over the file calls that nodes make during an election.
 pub(super) fn votes(plan: &mut Timeline<'_>) -> Option<()> {
     sweep_calls(plan, During::Election, Target::All)
 }
 
-/// The calls of a node that starts again.
+/// Plans a sweep over the file calls that a node makes while it restarts.
 pub(super) fn startup(plan: &mut Timeline<'_>) -> Option<()> {
     sweep_calls(plan, During::Restart, Target::All)
 }
 
-/// The calls that the load causes.
+/// Plans a sweep over the file calls that nodes make while they serve the load.
 pub(super) fn calls(plan: &mut Timeline<'_>) -> Option<()> {
     sweep_calls(plan, During::Load, Target::All)
 }
 
-/// The calls of an operator action. Each round takes another.
+/// Plans a sweep over the file calls that an operator action causes. Successive runs take the actions in turn.
 pub(super) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
     let actions = actions(plan);
     let action = &actions[plan.round.checked_rem(actions.len())?];
     sweep_calls(plan, During::Action(action.label()), target(action)?)
 }
 
-/// Connections between the nodes, in each situation.
+/// Plans sweeps that hold connections between nodes, one for each situation (such as an election).
 pub(super) fn connections(plan: &mut Timeline<'_>) -> Option<()> {
     plan.faults
         .storm
@@ -57,21 +61,24 @@ pub(super) fn connections(plan: &mut Timeline<'_>) -> Option<()> {
     holds.into_iter().try_for_each(|hold| sweep(plan, hold, lasting))
 }
 
-/// The functions that the load runs, while the leader changes or the node fails.
+/// Plans a sweep over the functions that run under load. While a thread is held in one, the leader changes, the node
+/// fails or an operator action runs.
 pub(super) fn functions(plan: &mut Timeline<'_>) -> Option<()> {
     let mut hold = each_function(plan)?;
     hold.meanwhile.retain(|event| *event != Meanwhile::Load);
     sweep(plan, hold, length(plan))
 }
 
-/// The same functions, while other threads overtake the one that is held.
+/// Plans a sweep over the functions that run under load. While a thread is held in one, only the load continues, so
+/// that other threads overtake the held one.
 pub(super) fn overtaking(plan: &mut Timeline<'_>) -> Option<()> {
     let mut hold = each_function(plan)?;
     hold.meanwhile = vec![Meanwhile::Load];
     sweep(plan, hold, length(plan))
 }
 
-/// The functions that only a situation or an operator action runs. Each round takes another.
+/// Plans a sweep over the functions that run only in a special situation, such as an election or an operator action.
+/// Successive runs take the situations in turn.
 pub(super) fn rare_functions(plan: &mut Timeline<'_>) -> Option<()> {
     let mut situations = Vec::from_iter(
         named("hold-function")
@@ -99,7 +106,8 @@ pub(super) fn rare_functions(plan: &mut Timeline<'_>) -> Option<()> {
     })
 }
 
-/// How many runs it takes to hold each function of the load once. Until that is done, this is an estimate.
+/// Returns how many runs of [`functions`] it takes to hold, once each, the functions that run under load. Until all
+/// have been held, this is an estimate.
 pub(super) fn function_turns(_: &Space, _: &Pace, past: &[Entry]) -> usize {
     let (mut runs, mut held) = (0, BTreeSet::new());
     let is_of_row =
@@ -112,7 +120,8 @@ pub(super) fn function_turns(_: &Space, _: &Pace, past: &[Entry]) -> usize {
         let holds = run.holds.iter().filter_map(Hold::of);
         let holds = Vec::from_iter(holds.filter(is_of_row));
         runs += usize::from(!holds.is_empty());
-        // A sweep comes back to a function only once the load reaches no other.
+        // A sweep repeats a function only after it has held all that the load reaches, so a repeat means that the first
+        // pass is complete.
         if !holds.iter().all(|it| held.insert(it.point.to_string())) {
             return runs;
         }
@@ -121,7 +130,8 @@ pub(super) fn function_turns(_: &Space, _: &Pace, past: &[Entry]) -> usize {
     (functions.unwrap_or(0) * runs / held.len().max(1)).max(runs + 2)
 }
 
-/// The sweep of the load's functions. `None` until a run has shown that the program can be traced.
+/// Returns the hold that sweeps over the functions that run under load. `None` if the hunt may not hold functions, or
+/// until a run has shown that the program can be traced.
 fn each_function(plan: &Timeline<'_>) -> Option<Hold> {
     let is_traced = plan.past.iter().any(|it| it.observation.functions_run > Some(0));
     Hold::of(&named("hold-function")[0]).filter(|_| plan.faults.may_hold_functions && is_traced)
@@ -137,7 +147,8 @@ fn length(plan: &Timeline<'_>) -> Duration {
 }
 
 fn sweep_calls(plan: &mut Timeline<'_>, during: During, target: Target) -> Option<()> {
-    // The run's own set lacks the renames once a trigger has waited for one in vain. A sweep brings them about.
+    // Ask the hunt's full fault set whether renames can be observed. `plan.faults` drops that event once a trigger has
+    // waited for it in vain, but a sweep creates the situations in which files are renamed.
     plan.space.sizes[0]
         .observes(&Event::Rename {
             side: Side::Before,
@@ -161,14 +172,16 @@ fn actions(plan: &Timeline<'_>) -> Vec<FaultSpec> {
     actions
 }
 
-/// Adds a sweep, with the operator actions among its events, and within what the system allows.
+/// Adds the sweep `hold` to the plan. The operator actions are added to the events that happen while a node is held,
+/// and the faults that the system does not allow are removed. Returns `None` if the sweep cannot run.
 fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<()> {
     plan.faults.may_hold(&hold.clone().fault()).then_some(())?;
     // An action cannot overlap itself.
     let others = actions(plan)
         .into_iter()
         .filter(|it| During::Action(it.label()) != hold.during);
-    // There are too many functions to try the actions early.
+    // The actions normally come second among the events. A sweep of functions tries them last, because each event takes
+    // a long pass over all functions.
     let place = if hold.is_of_function() {
         hold.meanwhile.len()
     } else {
@@ -187,7 +200,8 @@ fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<(
         .filter(|it| it.is_of_function() == hold.is_of_function());
     hold.tried = earlier
         .filter_map(|it| {
-            // A run records the connection that it has caught.
+            // An executed hold names the specific connection that it caught. Replace that with the sweep's general
+            // point, so that the hold counts as a try of this sweep.
             let is_connection = matches!(
                 (&it.point, &hold.point),
                 (HoldPoint::Connection { .. }, HoldPoint::Connection { .. })

@@ -28,7 +28,8 @@ const RANDOM: [&str; 8] = [
 /// The rates of a light and of a heavy load, in operations per second.
 const LIGHT: f64 = 150.0;
 const HEAVY: f64 = 1500.0;
-/// However long a simulated fault is, its load has as many operations as the usual one has in this time.
+/// In a simulated run that mostly waits, the rate is lowered so that a long fault spans only as many operations as the
+/// usual rate produces in this time.
 pub(super) const BUSY: Duration = Duration::from_secs(30);
 /// A saturated system gets no more clients than it can serve in this many seconds.
 const LATENCY_S: f64 = 0.25;
@@ -81,7 +82,8 @@ impl Style {
         matches!(self, Self::Usual | Self::Idle)
     }
 
-    /// The style of a repeat. Half of the repeats of a light load draw any that needs no special plan.
+    /// Returns the style for a repeated run of a scenario. Half of the time, a light style is replaced by a random one
+    /// among the light styles, `Races` and `Fill`, which suit any fault plan.
     pub(super) fn vary(self, random: &mut Random) -> Self {
         let any = [&Self::LIGHT[..], &[Self::Races, Self::Fill]].concat();
         let other = any
@@ -91,10 +93,10 @@ impl Style {
     }
 }
 
-/// The rate of a run. A repeat varies it with `random`.
+/// Returns the rate of a run, in operations per second. A repeated run passes `random` to vary the rate.
 ///
-/// A light load uses at most half of the system's capacity, because a swamped store holds few elections. A heavy one
-/// asks for more than that capacity, and so shows whether the measurement still holds.
+/// A light load uses at most half of the system's measured capacity, because an overloaded system completes few
+/// elections. A heavy load may request more than that capacity, which shows whether the measurement is still right.
 pub(super) fn rate(
     space: &Space,
     workload: &Supported,
@@ -118,13 +120,14 @@ pub(super) fn rate(
     let factor = random
         .filter(|_| !style.is_usual())
         .map_or(1.0, |random| log_uniform(0.5..2.0, random));
-    // The rate of the system file is an upper limit. A guest serves any rate, and pays for it in real time.
+    // A rate in the system file is an upper limit. A simulated run is limited to the configured rate too: its guest
+    // machine keeps up with any rate in simulated time, but a higher rate takes more real time.
     let is_limited = space.pins.contains_key("rate") || config.simulation.is_some();
     let limit = if is_limited { config.rate } else { f64::INFINITY };
     (wanted * factor).min(pace.capacity * share).ceil().min(limit)
 }
 
-/// The flags of a load at the rate of `pace`. A repeat varies them with `random`.
+/// Returns the command-line flags for a load at `pace.rate`. A repeated run passes `random` to vary them.
 pub(super) fn flags(
     space: &Space,
     workload: &Supported,

@@ -76,11 +76,12 @@ const BROKEN_IN_A_ROW: usize = 8;
 /// A cluster of an untried size gets this multiple of the usual startup time, plus [`START_MARGIN`].
 const START_FACTOR: u32 = 4;
 const START_MARGIN: Duration = Duration::from_secs(8);
-/// A system that is slower than planned gets up to twice the length of its load, and this much more.
+/// If the system is slower than planned, a run's load may be extended to twice its planned length plus this time.
 const EXTENSION: Duration = Duration::from_secs(60);
 /// A run that is still in progress this long after the budget has ended is stopped.
 const GRACE: Duration = Duration::from_secs(3);
-/// A slower failover gets advice, because the hunt then holds few elections.
+/// If a failover takes longer than this, the hunt advises a shorter election timeout, because few elections would fit
+/// in its budget.
 const SLOW_FAILOVER: Duration = Duration::from_secs(2);
 
 /// The most findings that one invocation reduces.
@@ -220,7 +221,8 @@ impl Hunt {
     /// The settings for an experiment, whose plan is written to `plan`. `left` is the time available for it.
     fn configure(&self, experiment: &Experiment, plan: &Path, left: Duration) -> Result<Settings> {
         let mut pins = self.space.pins.clone();
-        // The experiment's rate already respects that of the system file.
+        // Let the experiment's rate override that of the system file, which was already applied as an upper limit. A
+        // `--rate` on the command line still wins.
         pins.retain(|name, _| {
             name != "rate" || self.space.is_rate_typed || !experiment.load.contains_key(name)
         });
@@ -253,7 +255,8 @@ impl Hunt {
             experiment.length.0,
             experiment.workload == crate::exercise::EXERCISE,
         );
-        // A plan has its own length, and a run without --time-limit that of a default run.
+        // A fault plan sets the run's length itself, and a run of the default length needs no `--time-limit`. Both only
+        // get a limit on how far the load may be extended.
         let (limit, time) = match experiment.plan() {
             Some(_) => ("extend-to", left.clamp(length, length * 2 + EXTENSION)),
             None if length == DEFAULT_RUN && is_exercise => ("extend-to", left.clamp(length, length * 2)),
@@ -274,7 +277,7 @@ impl Hunt {
         let pattern = self.space.config.function_pattern();
         let pattern = pattern.filter(|_| self.space.sizes[0].may_hold_functions);
         flags.extend(pattern.map(|it| ("functions".to_owned(), it.to_owned())));
-        // A system that is spared power failures may not work on the simulated disk.
+        // Tracing writes needs the simulated disk. If power failures are skipped, the system may not work on that disk.
         if !self.space.skipped.iter().any(|(name, _)| name == "power-failure") {
             flags.insert("trace-writes".to_owned(), String::new());
         }
@@ -303,9 +306,9 @@ struct Session<'a> {
     crash: Option<&'a crash::Planned>,
     /// Whether the `crash` stage has started but has no result yet.
     is_exploring: bool,
-    /// Whether this invocation has started anything.
+    /// Whether this invocation of `hunt` has already tried to choose its first job.
     has_started: bool,
-    /// Whether [`Self::advise`] has considered the failover time, and the budget.
+    /// Whether [`Self::advise`] has already checked the failover time. The next field records the same for the budget.
     has_timed_failover: bool,
     has_checked_budget: bool,
     end: End,
@@ -385,10 +388,11 @@ impl<'a> Session<'a> {
         self.started.checked_add(left.saturating_add(GRACE))
     }
 
-    /// Gives the advice that follows from the first measurements, each once.
+    /// Prints a warning if the first runs show that failovers are slow, or that the budget is too short. Each warning
+    /// is printed at most once.
     fn advise(&mut self) {
         let (hunt, past) = (self.hunt, self.journal.entries());
-        // The first run may have swamped the store, so a second one must confirm its time.
+        // The first run may have overloaded the system, so use the shorter of the first two failover times.
         let failovers = Vec::from_iter(past.iter().filter_map(|it| it.observation.failover_ms));
         if let [first, second, ..] = failovers[..]
             && let took = Duration::from_millis(first.min(second))
@@ -536,7 +540,8 @@ impl Session<'_> {
     fn choose(&mut self, running: &[&Pending]) -> Result<Option<(Job, Pending)>> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         let left = hunt.args.budget.saturating_sub(self.elapsed());
-        // The first run starts however short the budget is. It leaves no entry if the deadline stops it during its start.
+        // The first run starts however short the budget is. Track that with a flag, because the run leaves no journal
+        // entry if the deadline stops it while its cluster is starting.
         if std::mem::replace(&mut self.has_started, true) && left.is_zero() {
             return Ok(None);
         }

@@ -27,7 +27,8 @@ pub(super) struct Pace {
     /// From the restart of all nodes to the first acknowledged write.
     pub(super) restart: Duration,
     pub(super) failover: Failover,
-    /// The highest rate that the system serves. It is infinite until the system has fallen well short of some rate.
+    /// The highest rate that the system can serve, in operations per second. Infinite until the system has served much
+    /// less than a run requested.
     pub(super) capacity: f64,
     /// The rate of the run that is being planned.
     pub(super) rate: f64,
@@ -107,8 +108,9 @@ fn slowest_failover(past: &[Entry]) -> Option<Duration> {
         .map(Duration::from_millis)
 }
 
-/// The best second of any run, if some run asked for much more. The nodes share the machine, so a smaller cluster is
-/// expected to serve more.
+/// Estimates the highest rate that a cluster of `nodes` can serve, from the busiest second of any past run. Returns
+/// infinity unless some run requested much more than that. The nodes share one machine, so the rates of larger clusters
+/// are scaled up.
 fn capacity(past: &[Entry], nodes: u8) -> f64 {
     let expected =
         |it: &Entry| it.observation.peak_rate * u64::from(it.experiment.nodes.max(nodes)) / u64::from(nodes);

@@ -54,7 +54,7 @@ impl Row {
         let (name, remedy) = (self.name.clone(), self.remedy.clone().unwrap_or_default());
         let names = match missed {
             0 => return [name, reached, remedy],
-            // Their names are too long for a row.
+            // The names of the untried holds are too long for a table row, so only count them.
             _ if self.name == HELD_POINTS => count(missed as u64) + " more",
             1..=SHOWN => self.missed.join(", "),
             _ => format!(
@@ -84,7 +84,8 @@ impl Row {
     }
 }
 
-/// The rows of the three lists and of the workloads. `remedy` says what the rest of a list needs.
+/// Returns the table rows that show how many of the scenarios, storms, holds and workloads were tried. `remedy` returns
+/// the advice on how to try the remaining entries of a list.
 pub(super) fn lists(
     space: &Space,
     past: &[Entry],
@@ -122,9 +123,10 @@ pub(super) fn lists(
         .collect()
 }
 
-/// The row of the holds of calls and connections. One run of their list tries only a few.
+/// Returns the table row that counts the individual holds of file calls and connections. They need their own row,
+/// because a list entry counts as tried after one run, which tries only a few of them.
 fn hold_points(past: &[Entry]) -> Option<Row> {
-    // Each sweep knows what the earlier ones have tried.
+    // Keep only the latest list for each kind of sweep, since it already leaves out what earlier sweeps tried.
     let latest = BTreeMap::from_iter(past.iter().flat_map(|it| &it.observation.untried_holds));
     let missed = Vec::from_iter(latest.values().flat_map(|holds| holds.iter().cloned()));
     let tried = past
@@ -141,7 +143,8 @@ fn hold_points(past: &[Entry]) -> Option<Row> {
     })
 }
 
-/// The rows of the situations that the system and its faults allow. `more` is the remedy for what only lacked time.
+/// Returns a table row for each situation, such as a failover, that the system and its faults make possible. `more` is
+/// the advice to show if a situation was missed only for lack of time.
 pub(super) fn situations(space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
     let (config, set) = (&space.config, &space.sizes[0]);
     let conclusive = || past.iter().filter(|it| it.is_conclusive());
@@ -249,7 +252,8 @@ fn commands(past: &[Entry], more: &str) -> Option<Row> {
     )
 }
 
-/// The other rows of the search space.
+/// Returns the table rows for the parts of the search space that [`lists`] and [`situations`] do not cover, such as
+/// cluster sizes and kinds of fault.
 pub(super) fn details(space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
     let any = |wanted: &dyn Fn(&Entry) -> bool| past.iter().any(|it| it.is_conclusive() && wanted(it));
     let set = &space.sizes[0];

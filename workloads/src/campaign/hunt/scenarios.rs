@@ -30,7 +30,8 @@ const OF_A_ROLE: usize = 4;
 const ABSENCE: Range<Duration> = Duration::from_secs(10)..Duration::from_secs(20);
 /// The number of operations that the absent node should miss.
 const ABSENT_OPERATIONS: u32 = 15_000;
-/// The number of operations that outlasts the log of a system with its usual settings.
+/// The number of operations after which a system with its usual settings is assumed to have truncated its log, so that
+/// an absent node needs a snapshot.
 const LONG_LOG: u32 = 100_000;
 /// The minimum length of [`tears`].
 const TEARS: Duration = Duration::from_secs(14);
@@ -39,17 +40,20 @@ const ELECTIONS: Duration = Duration::from_secs(9);
 /// The time that a run needs in addition to one fault of the maximum duration.
 const AROUND_A_FAULT: Duration = Duration::from_secs(5);
 
-/// The length of a default run's load. It gets at most the budget divided by [`DEFAULT_SHARE`].
+/// The length of the load in the scenario `default` ([`standard`]), capped at the hunt's budget divided by
+/// [`DEFAULT_SHARE`].
 pub(super) const DEFAULT_RUN: Duration = Duration::from_secs(30);
 pub(super) const DEFAULT_SHARE: u32 = 3;
 /// How long [`measure`] leaves the system alone, to see which rate it serves.
 const CALM: Duration = Duration::from_secs(2);
 /// The `--quiet-period` of [`restart`] and [`lull`].
 pub(super) const QUIET_PERIOD: &str = "1s";
-/// An action is over in an instant, so [`actions`] needs time for many before one races with an operation.
+/// The minimum length of [`actions`]. An operator action ends almost at once, so it takes many before one races with a
+/// client's operation.
 const ACTIONS: Duration = Duration::from_secs(8);
 
-/// Measures the system's rate, and its times to fail over and to restart. The first rounds of a storm wait for both.
+/// Plans the first run, which measures the system's rate, failover time and restart time. It uses a short storm if a
+/// failover is expected, because the first rounds of a storm wait for a failover and for a restart.
 pub(super) fn measure(mut plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     plan.now = CALM.min(plan.until / 2);
     let mut with = vec![StormPart::Partition, StormPart::Hold, StormPart::KillAll];
@@ -72,7 +76,7 @@ pub(super) fn measure(mut plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     plan.finish().or(Some((Faults::Planned(Vec::new()), until)))
 }
 
-/// The load and the faults of `workloads run` without flags.
+/// Plans a run with the load and the faults that `workloads run` has by default.
 pub(super) fn standard(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     let length = plan
         .space
@@ -84,23 +88,25 @@ pub(super) fn standard(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     }
 }
 
-/// No faults: races between clients.
+/// Plans a run without faults, to find races between clients.
 pub(super) fn calm(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     Some((Faults::Planned(Vec::new()), plan.until))
 }
 
-/// The workload `exercise` restarts an idle system by itself: data that changes when it is stored or copied.
+/// Plans a run of the workload `exercise`, which looks for data that changes when it is stored or copied. The plan has
+/// no faults, because that workload restarts the idle system itself.
 pub(super) fn exercise(_: Timeline<'_>) -> Option<(Faults, Duration)> {
     Some((Faults::Planned(Vec::new()), DEFAULT_RUN))
 }
 
-/// All nodes restart, and then get only reads: a log that is not replayed until the next write.
+/// Restarts all nodes, and then sends only reads for a while. Finds a log that is not replayed until the next write.
 pub(super) fn restart(plan: &mut Timeline<'_>) -> Option<()> {
     let kills = plan.matching(|it| matches!(it.kind, FaultKind::Kill { target: Target::All }))?;
     with_quiet_periods(plan, &kills)
 }
 
-/// The leader or another node is away, and only reads follow its return: damage that the next write would repair.
+/// Takes the leader or another node away, and sends only reads for a while after it returns. Finds bad state that the
+/// next write would repair.
 pub(super) fn lull(plan: &mut Timeline<'_>) -> Option<()> {
     let away = plan.named(&OF_THE_LEADER).or_else(|| plan.named(&OF_ONE));
     with_quiet_periods(plan, &away.filter(|_| plan.faults.nodes > 1)?)
@@ -115,7 +121,7 @@ fn with_quiet_periods(plan: &mut Timeline<'_>, faults: &[FaultSpec]) -> Option<(
     Some(())
 }
 
-/// The leader is isolated until another has taken over: stale reads and unreplicated writes.
+/// Isolates the leader until another node has taken over. Finds stale reads and unreplicated writes.
 pub(super) fn failover(mut plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     match (plan.pace.failover, plan.named(&OF_THE_LEADER)) {
         (Failover::After(_), Some(of_leader)) if plan.faults.nodes > 1 => {
@@ -179,7 +185,7 @@ pub(super) fn upgrade(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
 /// One fault of each basic family, and a graceful stop.
 pub(super) fn survey(plan: &mut Timeline<'_>) -> Option<()> {
     let mut families = Vec::from(BASIC.map(str::to_owned));
-    // A later survey also makes up for the families that no conclusive run has had.
+    // A repeated survey also adds the families of faults that no conclusive run has injected yet.
     let is_tested = |label: String| {
         plan.past
             .iter()
@@ -203,7 +209,8 @@ pub(super) fn survey(plan: &mut Timeline<'_>) -> Option<()> {
     (plan.count() > 0).then_some(())
 }
 
-/// The members of one role stall, stop and crash, while no other node restarts: lost jobs, and failed reconnections.
+/// Pauses, stops and kills the members of one role, while no other node restarts. Finds lost jobs and failed
+/// reconnections.
 pub(super) fn role(plan: &mut Timeline<'_>) -> Option<()> {
     let roles = &plan.faults.roles;
     let faults = roles.get(plan.round.checked_rem(roles.len())?)?;
@@ -228,7 +235,7 @@ pub(super) fn role(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// Replies are lost, and clients hang up: retries, and requests that are abandoned half-way.
+/// Drops responses and disconnects clients. Finds bugs in retries and in requests that are abandoned halfway.
 pub(super) fn clients(plan: &mut Timeline<'_>) -> Option<()> {
     let faults = plan.matching(|fault| matches!(fault.kind, FaultKind::Clients { .. }))?;
     // Each kind has a turn, however short the run.
@@ -252,7 +259,7 @@ pub(super) fn clients(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// All nodes crash or lose power: writes that were acknowledged before they were durable.
+/// Kills all nodes or cuts their power. Finds writes that were acknowledged before they were durable.
 pub(super) fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     let all = plan.matching(|fault| killed(fault) == Some(Target::All) && !fault.kind.is_momentary())?;
     // Power failures come first, since they test everything that a kill does.
@@ -282,7 +289,7 @@ pub(super) fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// Torn writes, back to back: records and transactions that survive in part.
+/// Injects torn writes back to back. Finds records and transactions that survive only in part.
 pub(super) fn tears(plan: &mut Timeline<'_>) -> Option<()> {
     let torn = plan.matching(|fault| {
         matches!(
@@ -307,7 +314,7 @@ fn inject_all(plan: &mut Timeline<'_>, mut faults: impl Iterator<Item = FaultSpe
     Some(())
 }
 
-/// A node falls behind and returns: catching up, and snapshots.
+/// Lets a node fall behind and return. Finds bugs in catching up and in snapshots.
 pub(super) fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
     let away = plan
         .named(&["partition-one", "kill-one"])
@@ -330,7 +337,8 @@ pub(super) fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// Several nodes fall behind, and return in another order while leaders change: repairs between unequal logs.
+/// Lets several nodes fall behind, and return in a different order while leaders change. Finds bugs in reconciling logs
+/// that differ.
 pub(super) fn stragglers(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = plan.faults.nodes;
     // The absent nodes may add up to a majority, so this scenario requires that `kill-majority` is allowed.
@@ -418,7 +426,8 @@ fn staggered_returns(plan: &mut Timeline<'_>, away: &[FaultSpec], order: &[NodeI
     plan.now = plan.now.max(end + restart) + plan.pace.least_rest;
 }
 
-/// Each minority fails as the last one returns: quorums that count a node which lacks the data.
+/// Fails one minority of the nodes after another, each just as the previous one returns. Finds quorums that count a
+/// node which lacks the data.
 pub(super) fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = usize::from(plan.faults.nodes);
     let of_one = plan.named(&OF_ONE).filter(|_| nodes >= 3)?;
@@ -459,7 +468,8 @@ pub(super) fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// Elections over slow links or disks: the moments before a new leader has committed anything.
+/// Forces elections while links or disks are slow. That widens the window in which a new leader has not yet committed
+/// anything.
 pub(super) fn elections(plan: &mut Timeline<'_>) -> Option<()> {
     let slow_disks = plan.named(&["slow-disk"]).map(|_| {
         FaultSpec::from(FaultKind::Disk {
@@ -534,7 +544,7 @@ pub(super) fn membership(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// The operator actions of the system file.
+/// Runs the operator actions that the system file defines.
 pub(super) fn actions(plan: &mut Timeline<'_>) -> Option<()> {
     let actions = plan.matching(|fault| fault.kind.action().is_some())?;
     let mut deck = plan.deck(actions);

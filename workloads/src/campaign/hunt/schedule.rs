@@ -1,4 +1,5 @@
-//! The scheduler of a hunt: a pure function from the lists and the time spent so far to the next entry.
+//! The scheduler of a hunt, which shares its time among three lists: scenarios, storms and holds. It is a pure function
+//! that orders their entries, given how often each was tried and the time that each list has used.
 //!
 //! The list that is furthest behind its share of the time goes next, and within it the entry that was tried least.
 
@@ -26,7 +27,7 @@ impl List {
     }
 }
 
-/// How often an entry was tried. The least comes first.
+/// How often an entry was tried. The scheduler starts the entries in ascending order of this value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tries {
     None,

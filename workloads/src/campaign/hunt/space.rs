@@ -21,7 +21,8 @@ const MAIN: [&str; 6] = ["mix", "append", "cas-register", "register", "list-appe
 /// The operations that those workloads test.
 const BASIC: [&str; 5] = ["get", "set", "cas", "delete", "append"];
 
-/// In a smaller budget, long pauses for a lease that may not exist would displace most other scenarios.
+/// The smallest budget at which long pauses are tried early although the system file gives no `longest_timeout`. In a
+/// smaller budget they would displace most other scenarios, to test a lease that may not exist.
 const LEASE_BUDGET: Duration = Duration::from_secs(180);
 
 /// A workload that the system can run.
@@ -32,7 +33,7 @@ pub(super) struct Supported {
     pub(super) operations: Vec<&'static str>,
     /// Whether it tests a feature that the main workload does not, such as watches or transactions.
     pub(super) is_distinct: bool,
-    /// The stress under which it is first tried. `None` if other workloads already cover its feature.
+    /// The kind of stress under which the workload is first tried. `None` if other workloads already cover its feature.
     pub(super) stress: Option<Stress>,
 }
 
@@ -167,12 +168,14 @@ impl Space {
         })
     }
 
-    /// Whether a scenario that `waits` for most of its time gets a low rate, so that a guest can skip that time.
+    /// Whether a run gets a low rate, so that the simulation can skip its idle time. `waits` is whether its scenario
+    /// spends most of its time waiting.
     pub(super) fn is_mostly_idle(&self, waits: bool) -> bool {
         waits && self.config.simulation.is_some() && !self.is_rate_typed
     }
 
-    /// The number of runs with long faults that come early, because the system is likely to have leases.
+    /// Returns how many runs with lease-outlasting faults the hunt schedules early. Zero unless the system is likely to
+    /// have leases.
     pub(super) fn lease_runs(&self) -> usize {
         let holders = self.sizes[0].lease_holders().len();
         match (self.config.system.defaults.longest_timeout, &self.config.own) {
@@ -215,7 +218,7 @@ impl Space {
     }
 }
 
-/// `1 node` or `3 nodes`.
+/// Formats a number of nodes, as in `1 node` or `3 nodes`.
 pub(super) fn nodes(count: u8) -> String {
     format!("{count} node{}", if count == 1 { "" } else { "s" })
 }
@@ -321,7 +324,8 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
             && *workload != main.workload
             // It checks no consistency model, so it is not what a user who names one asks for.
             && (*workload != AnyWorkload::Exercise || !flags.contains_key("consistency"))
-            // A store may have only the keys that the user's flags allow.
+            // With `--ops-per-key`, the system may have only the keys that the user's flags lead to. So skip the
+            // workloads that choose their own keys.
             && (!has_fixed_keys || !workload.chooses_own_keys())
             // Membership workloads are not needed: the search adds membership changes to every workload.
             && !workload.is_about_members()
@@ -350,7 +354,8 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
         .collect();
     // Sort the transactional workloads last. They all test one feature, while each of the others tests its own.
     all[1..].sort_by_key(Supported::is_transactional);
-    // The first of them to read whole lists finds most of the bugs that the others find.
+    // A list-append workload finds most of the bugs that the other transactional workloads find. Move the first one
+    // ahead of them, and clear their `stress`, so that they are tried last.
     if let Some(best) = all
         .iter()
         .position(|it| it.is_distinct && it.workload.model() == "list-append")

@@ -11,11 +11,12 @@ use crate::config::storm::{ROUNDS, mix};
 
 /// The shortest and the longest storm. A system that is slow to elect or to start gets longer ones.
 const LENGTHS: (Duration, Duration) = (Duration::from_secs(12), Duration::from_secs(60));
-/// A storm that kills nodes while they save lasts for this many operations, so that some node takes a snapshot.
+/// The storm of [`saves`] lasts as long as this many operations take, so that some node takes a snapshot.
 const SAVED_OPERATIONS: u32 = 1000;
 
-/// One bare majority follows another: elections between unequal logs, and deposed leaders. The first storms kill nodes,
-/// so that even a short hunt does. Later ones draw their parts.
+/// Plans a storm: a rapid series of partitions, each of which leaves a different bare majority connected. Finds bugs in
+/// elections among nodes whose logs differ, and in deposed leaders. The first two storms include kills, so that even a
+/// short hunt has some. Later storms choose their parts at random.
 pub(super) fn storm(plan: &mut Timeline<'_>) -> Option<()> {
     let parts = match plan.round {
         0 | 1 => vec![Partition, Hold, Delay, Kill, KillAll],
@@ -24,7 +25,8 @@ pub(super) fn storm(plan: &mut Timeline<'_>) -> Option<()> {
     start(plan, parts, Duration::ZERO)
 }
 
-/// A node is killed at each step of saving, and must then lead: files that are replaced in the wrong order.
+/// Plans a storm that kills a node at each step of saving its state (a rename, truncation or deletion), and then makes
+/// that node the leader. Finds files that are replaced in the wrong order.
 pub(super) fn saves(plan: &mut Timeline<'_>) -> Option<()> {
     plan.faults.storm.contains(&KillAtSave).then_some(())?;
     start(

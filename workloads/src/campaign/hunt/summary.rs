@@ -120,7 +120,8 @@ pub(super) struct Summary<'a> {
     faults: BTreeMap<String, usize>,
     failover_ms: Option<u64>,
     reach: Vec<Row>,
-    /// The cells of the closing table: each list, and whatever more time would not reach.
+    /// The cells of the closing table. It has a row for each list, and one for each gap in coverage that a larger
+    /// budget alone would not close.
     #[serde(skip)]
     shown: Vec<[String; 3]>,
     pub(super) skipped: Vec<String>,
@@ -263,7 +264,7 @@ impl<'a> Summary<'a> {
             took_s: self.seconds,
             ..self.tally.clone()
         };
-        // The lines of the runs name these two kinds of unknown result, so count them separately.
+        // A run's progress line shows these two kinds of unknown result by name, so count them separately here too.
         let unknown = || {
             self.past
                 .iter()
@@ -504,7 +505,8 @@ fn needed_budget(list: List, items: &[Item<'_>], elapsed: f64, width: usize) -> 
     Some((elapsed + shared.max(longest.as_secs_f64())).round())
 }
 
-/// A budget for a search that is expected to take `seconds`. It has a margin, since a larger budget has longer runs.
+/// Returns the budget to recommend, in minutes, for a search that is expected to take `seconds`. It adds a margin,
+/// because runs get longer with a larger budget.
 fn advised_minutes(seconds: f64) -> f64 {
     (seconds * 1.15 / 60.0).ceil()
 }

@@ -13,7 +13,7 @@ use super::timeline::Timeline;
 use super::{bursts, holds, scenarios, storms, timeouts, triggered, walks};
 use crate::workload::Stress;
 
-/// What a system must have for a row, besides the faults of its plan.
+/// What a system must have for a row to apply, besides support for the faults in the row's plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Needs {
     Nothing,
@@ -24,14 +24,14 @@ pub(super) enum Needs {
     Exercise,
 }
 
-/// The cluster sizes on which a row is first tried. Each is an entry of its list.
+/// The cluster sizes on which a row is first tried. The row gets a separate list entry for each size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sizes {
     Usual,
     Largest,
     /// The size that `workloads run` uses.
     OfRun,
-    /// One node, where no replica hides a loss, or else the usual size.
+    /// One node, so that no replica can hide lost data. If the hunt has no single-node size, the usual size.
     Single,
     UsualAndSingle,
     Each,
@@ -49,7 +49,7 @@ enum Plan {
 pub(super) struct Row {
     /// Journals store this name.
     name: &'static str,
-    /// `None` if the scheduler never chooses it.
+    /// The scheduler's list that the row belongs to. `None` if the scheduler never chooses the row.
     pub(super) list: Option<List>,
     plan: Plan,
     /// Whether it is tried before the cheaper entries of its list.
@@ -57,13 +57,13 @@ pub(super) struct Row {
     pub(super) needs: Needs,
     pub(super) style: Style,
     pub(super) sizes: Sizes,
-    /// Whether it is first tried with this workload, in place of the main one.
+    /// Whether the row's first try should use the given workload instead of the main one.
     pub(super) prefers: fn(&Space, &Supported) -> bool,
     /// A workload that needs this kind of stress is first tried with this row.
     pub(super) offers: Option<Stress>,
     /// Further flags of its runs.
     pub(super) flags: &'static [(&'static str, &'static str)],
-    /// How many runs it takes to try it once.
+    /// Returns how many runs it takes before the row counts as tried once.
     pub(super) turns: fn(&Space, &Pace, &[Entry]) -> usize,
     /// Whether it may share a run with other rows.
     pub(super) is_chained: bool,
@@ -90,8 +90,9 @@ const CLASSIC: Row = Row {
     is_first: |_| true,
     ..SCENARIO
 };
-/// A scenario that has a run to itself, with the system's usual load. A role may never recover from the restart of
-/// another, and any later fault that restarts it would hide that.
+/// Defaults for a scenario that has a run to itself, with the system's usual load. For example, one role may never
+/// recover from the restart of another role. A later scenario in the same run would hide that by restarting the stuck
+/// role.
 const ALONE: Row = Row {
     style: Style::Usual,
     is_chained: false,
@@ -110,13 +111,14 @@ const HOLD: Row = Row {
     is_continued: true,
     ..ALONE
 };
-/// A hold that tries one point after another.
+/// Defaults for a sweep: a row that holds a node at one point (a file call, connection or function) after another.
 const SWEEP: Row = Row {
     style: Style::Storm,
     prefers: Space::is_for_storms,
     ..HOLD
 };
-/// A sweep whose next try could repair a replica, so it reads the new keys through every node after each.
+/// Defaults for a sweep in which the next hold could repair a replica that the previous one corrupted. After each hold,
+/// the run therefore reads the new keys through every node.
 const CHECKED_SWEEP: Row = Row {
     style: Style::Saves,
     flags: &[("check-gap", "1200ms")],
@@ -151,14 +153,15 @@ static TABLE: &[Row] = {
         Row { name: "damage",        plan: Steps(scenarios::damage), style: Writes, ..SCENARIO },
         Row { name: "disks",         plan: Steps(scenarios::disks), style: Writes, ..SCENARIO },
         Row { name: "crashes",       plan: Steps(bursts::crashes), style: Writes, ..SCENARIO },
-        // Only a transaction can survive in part.
+        // Prefer a transactional workload, because only a transaction can be seen to survive in part.
         Row { name: "tears",         plan: Steps(scenarios::tears), style: Fill, sizes: Single, prefers: |_, it| it.is_distinct && it.is_transactional(), ..SCENARIO },
         Row { name: "elections",     plan: Steps(scenarios::elections), needs: Replicas, style: Readers, ..SCENARIO },
         Row { name: "stragglers",    plan: Steps(scenarios::stragglers), needs: Replicas, style: Sparse, sizes: Largest, ..SCENARIO },
         Row { name: "absence",       plan: Steps(scenarios::absence), needs: Replicas, style: Flood, offers: Some(Stress::Absence), prefers: |_, it| it.stress == Some(Stress::Absence), ..SCENARIO },
         Row { name: "default",       plan: Any(scenarios::standard), sizes: OfRun, is_first: |space| space.config.own.is_some(), ..ALONE },
         Row { name: "timeouts",      plan: Steps(timeouts::scenario), style: Idle, is_first: |space| space.lease_runs() > 0, turns: |space, _, _| space.lease_runs(), ..ALONE },
-        // A system with a leader has more bugs in its protocol than in its formats.
+        // Try this early only if no leader is known. A system with a leader has more bugs in its replication protocol
+        // than in the data formats that `exercise` tests.
         Row { name: "exercise",      plan: Any(scenarios::exercise), needs: Exercise, is_first: |space| !space.config.knows_leader(), ..ALONE },
 
         Row { name: "storm",         plan: Steps(storms::storm), sizes: Each, ..STORM },
@@ -170,19 +173,21 @@ static TABLE: &[Row] = {
         Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
         Row { name: "calls",         plan: Steps(holds::calls), style: Saves, ..SWEEP },
         Row { name: "startup",       plan: Steps(holds::startup), ..SWEEP },
-        // A message that arrives twice harms only a key that is written again.
+        // Keep the main workload instead of `write-once`: a message that arrives twice harms only a key that is
+        // overwritten.
         Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, prefers: HOLD.prefers, ..SWEEP },
         Row { name: "functions",     plan: Steps(holds::functions), style: Saves, turns: holds::function_turns, ..SWEEP },
         Row { name: "overtaking",    plan: Steps(holds::overtaking), style: Races, ..HOLD },
         Row { name: "rare-functions", plan: Steps(holds::rare_functions), ..SWEEP },
         Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },
 
-        // Only stored hunts have this one.
+        // Never scheduled. This row exists so that stored journals that name it can still be read.
         Row { name: "jitter",        list: None, ..SCENARIO },
     ]
 };
 
-/// The other plans need the failover time, so a stall without a failover is tried again with longer faults.
+/// Returns how many runs the scenario `failover` gets. Other plans depend on the failover time, so if writes stalled
+/// but no node took over, the scenario is retried with longer faults.
 fn failover_turns(_: &Space, pace: &Pace, _: &[Entry]) -> usize {
     match pace.failover {
         Failover::Unseen(stalled) if !stalled.is_zero() => 3,
@@ -201,7 +206,7 @@ impl Row {
 }
 
 impl Scenario {
-    /// The run that measures the system.
+    /// The scenario of a hunt's first run, which measures the system.
     pub(super) fn first() -> Self {
         Self(TABLE[0].name)
     }

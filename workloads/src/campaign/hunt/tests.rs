@@ -287,7 +287,7 @@ fn classic_trials_come_first() {
         let of_list = all.filter(|it| it.row().list == Some(list));
         BTreeSet::from_iter(of_list.take(count).map(|it| it.0))
     };
-    // There is an outage on each of two sizes.
+    // These six scenarios make seven entries, because `outage` is tried on two cluster sizes.
     let classic = ["quiet", "outage", "restart", "lull", "failover", "lagging"];
     assert_eq!(first(List::Scenarios, 7), classic.into());
     assert_eq!(first(List::Holds, 1), ["saves"].into());
@@ -961,7 +961,7 @@ fn a_costly_cluster_is_kept_for_many_scenarios_with_a_check_between_them() {
     let folder = tempfile::tempdir().expect("a folder");
     let hunt = hunt("--system zookeeper --budget 1h").expect("valid");
     let mut past = spend(&hunt, 20);
-    // First tries are short, so that every entry has its turn soon.
+    // Look only at the last third of the runs, because first tries are kept short so that every entry runs soon.
     let repeats = &past[past.len() * 2 / 3..];
     let load: Duration = repeats.iter().map(Entry::load).sum();
     let wall: f64 = repeats.iter().map(|it| it.trial.wall_s).sum();
@@ -1063,7 +1063,8 @@ fn jitter_has_many_brief_faults_in_the_second_round_of_network() {
     );
 }
 
-/// The first runs of a hunt on five nodes that take seconds to restart and to fail over, and serve 200 operations a second.
+/// The first runs of a hunt on five nodes that take seconds to restart and to fail over, and serve 200 operations a
+/// second.
 fn slow_runs(flags: &str) -> Vec<Entry> {
     let hunt = hunt(&format!("--system zookeeper --nodes 5 {flags}")).expect(flags);
     first_tries_with(&hunt, |entry| {
@@ -1172,7 +1173,7 @@ fn the_budget_is_kept_and_a_short_one_is_reported_after_the_first_run() {
     for (budget, overhead) in [(40, 2), (180, 2), (180, 15), (600, 30)] {
         let hunt = hunt(&format!("--system etcd --budget {budget}s")).expect("valid");
         let past = spend(&hunt, overhead);
-        // What is left is too little for the shortest run.
+        // The unused budget must be too small for even the shortest run.
         let left = f64::from(budget) - past.last().expect("a run").elapsed_s;
         let shortest = overhead as f64 + 5.0;
         assert!(

@@ -125,7 +125,7 @@ fn armed(mut point: FaultSpec, node: &NodeId, within: Duration) -> FaultSpec {
     point
 }
 
-/// The points of earlier turns, with their outcomes.
+/// Returns the triggered faults that earlier runs of this scenario tried, with their outcomes.
 fn tried<'a>(plan: &Timeline<'a>) -> Vec<&'a FaultSpec> {
     let runs = plan
         .past

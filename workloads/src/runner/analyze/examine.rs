@@ -28,7 +28,7 @@ use crate::simulation;
 use crate::system::ProgramCommand;
 use crate::verdict::{Assessment, Doubt, DoubtKind};
 
-/// What a finding leaves open if each node was given different addresses for the members.
+/// The caveat that is added to a finding if each node was given different addresses for the cluster's members.
 const ADDRESS_CAVEAT: &str = "whether the store needs the same member addresses on every node, as when it hashes them. \
     For link faults, Ordeal gave each node different ones. If the store does, this finding may be false: write \
     {advertise} in `member` and wherever a node names itself, or use the full lab";

@@ -122,12 +122,12 @@ impl Attempt {
             (Some(_), _) => (at.is_served, at.responds) = (true, true),
             (None, _) => {}
         }
-        // A request that cannot be repeated cannot be required.
+        // Without an `end`, the request cannot be repeated, so the audit does not require it to succeed.
         it.is_waived = end.is_none();
         it.is_waived |= is_refused_by_design(it, options, traffic);
     }
 
-    /// The setback of an attempt whose last step failed with `outcome`.
+    /// Describes how this attempt failed, given the `outcome` of its last step.
     fn setback(&self, outcome: &Outcome, options: &Options, traffic: &Traffic) -> Setback {
         let error = error_of(outcome);
         Setback {
@@ -171,8 +171,9 @@ impl Attempt {
 fn note_setback(at: &mut AtNode, setback: Setback, traffic: &Traffic) {
     let is_usual = setback.is_usual;
     at.responds |= setback.reply == Reply::Redirected || setback.reply == Reply::Refused && is_usual;
-    // A flaky store's usual error must not replace the one that shows what is stuck. The two then alternate, whereas
-    // the error of a node that was starting does not return.
+    // A flaky system may alternate between a usual error (one that it also gave before the first fault) and the error
+    // that shows what is stuck. So after `TRIES` attempts, a recurring usual error does not replace an unusual one. The
+    // first usual error still does, because the unusual one may only have come from a node that was starting.
     let is_noise =
         is_usual && at.gave_usual_error && at.tries > TRIES && !traffic.is_by_design(&setback.error);
     at.gave_usual_error |= is_usual;
@@ -181,8 +182,8 @@ fn note_setback(at: &mut AtNode, setback: Setback, traffic: &Traffic) {
     }
 }
 
-/// Whether every node has had its tries without serving the request, and one refuses it by design or does not support
-/// it. That never excuses a request for an old key.
+/// Whether the request is still unserved after `TRIES` attempts at each node that could serve it, and some node rejects
+/// it by design or does not support it. Always false for a request on an old key, which must succeed regardless.
 fn is_refused_by_design(it: &Requirement, options: &Options, traffic: &Traffic) -> bool {
     let is_by_design = |setback: &Setback| {
         traffic.is_by_design(&setback.error)

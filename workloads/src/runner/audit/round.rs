@@ -111,7 +111,7 @@ impl Round {
         }
     }
 
-    /// Chooses the requirements. New keys are taken from `load`.
+    /// Chooses the requests that must succeed for this audit to pass. New keys are taken from `load`.
     pub(super) fn plan(&mut self, options: &Options, traffic: &Traffic, load: &mut dyn Load, now: Nanos) {
         let mut all = Vec::new();
         for (function, usage) in &traffic.functions {
@@ -224,8 +224,8 @@ impl Round {
         }
     }
 
-    /// Tries a function on a further new key, once it has kept failing on the one of the requirement at `place`. That
-    /// shows whether the whole function is stuck, or only some of its keys.
+    /// If the requirement at index `place` is for a new key and keeps failing at `node`, adds a requirement for the
+    /// same function on another new key. That shows whether the function is stuck for all keys, or only for some.
     pub(super) fn add_new_key(
         &mut self,
         place: usize,

@@ -67,7 +67,7 @@ pub(super) fn runs_in_background(fault: &FaultSpec) -> bool {
     fault.kind.action().is_some_and(|name| name != DELETE_POD)
 }
 
-/// An action that is a part of a storm or a hold, and so has no step of its own.
+/// A running operator action that a storm or a hold has started. It has no step of its own in the executed plan.
 pub(super) struct Action(FaultSpec, JoinHandle<PendingAction>);
 
 impl Action {
@@ -102,7 +102,8 @@ impl Driver<'_> {
         Some(Action(fault, spawn_blocking(move || action.perform())))
     }
 
-    /// Waits for an action, and records it. Its failure is expected if it was `interrupted_by` something.
+    /// Waits for an action to finish, and records it. `interrupted_by` names what may have disrupted the action, such
+    /// as a hold. If it is given, a failure of the action is expected.
     pub(super) async fn end_action(&self, action: Option<Action>, interrupted_by: Option<&str>) {
         let Some(Action(fault, task)) = action else { return };
         let mut action = task.await.expect("an action does not panic");

@@ -1,5 +1,7 @@
-//! Carries out holds. Each try brings about a situation, stops a node at a point of it, lets something happen meanwhile,
-//! releases the node, and then exposes its state. The executed plan gets one step for each try.
+//! Executes holds. Each try creates a situation (such as an election), blocks a node when it reaches a given point (a
+//! file call, connection or function), and lets an event such as a kill happen meanwhile. It then releases the node,
+//! and has the clients read the node's state. A sweep is a hold that tries one point after another. The executed plan
+//! gets one step for each try.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,14 +25,14 @@ use crate::runner::takeover::SHORTEST_GAP;
 const SETTLE: Duration = Duration::from_millis(300);
 /// How long a node may work on the last messages of a leader that has been cut off.
 const LAST_MESSAGES: Duration = Duration::from_millis(30);
-/// How often a situation is brought about in vain before its step ends.
+/// A hold's step ends after this many consecutive tries that fail to hold a node.
 const ATTEMPTS: u32 = 3;
 
 /// How a try ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Held,
-    /// The situation happened, but not the point.
+    /// The situation happened, but no node reached the hold's point.
     NotReached,
     NoSituation,
 }
@@ -65,9 +67,11 @@ impl Driver<'_> {
             if let Some(functions) = functions.as_mut().filter(|_| outcome != Outcome::NoSituation) {
                 functions.record(&executed);
             }
-            // The audits of a try are a part of its step, so the load need not make up for them.
+            // Do not count this try's audits as waiting time. They are part of the hold's step, so the load need not be
+            // extended for them.
             self.waited = waited;
-            // A plain hold takes its length from its step, and would grow with each replay.
+            // A hold without a `meanwhile` event lasts as long as its step. Record its planned end instead of the
+            // current time, or the step would get longer with each replay.
             let end = if executed.meanwhile.is_empty() {
                 storm.end.max(since)
             } else {
@@ -75,7 +79,8 @@ impl Driver<'_> {
             };
             self.add_step(since, &executed.fault(), whole_millis(end - since));
             held += u32::from(outcome == Outcome::Held || is_control && outcome == Outcome::NotReached);
-            // While a sweep has time, a point that does not recur only makes it go on to the next.
+            // While a sweep has time left, a point that no node reaches does not count as a miss. The sweep just moves
+            // on to the next point.
             let has_time = step.is_sweep() && self.now() < storm.end;
             misses = match outcome {
                 Outcome::Held => 0,
@@ -96,8 +101,8 @@ impl Driver<'_> {
         if step.is_sweep() && !step.is_of_function() {
             self.save_untried(step);
         }
-        // A sweep only looks for points, and a store may well have none in one situation. The run is inconclusive if
-        // no hold of the whole family happens.
+        // A sweep that held nothing is not a shortfall by itself, because the system may have no point to hold in this
+        // situation. The run is still inconclusive if no hold of the whole fault family takes effect.
         shortfall.iter().for_each(|why| self.say(why));
         self.named
             .stormed(&turn.fault, shortfall.filter(|_| !step.is_sweep()));
@@ -111,7 +116,8 @@ impl Driver<'_> {
         );
     }
 
-    /// Checks that the functions of `step` can be held. If it is to hold each, returns the state of that sweep.
+    /// Checks that the functions of `step` can be held, and returns the reason as an error if not. Returns the state of
+    /// a new sweep if `step` is to hold each function in turn, and `None` for any other hold.
     async fn prepare_functions(&self, storm: &Storm, step: &Hold) -> Result<Option<FunctionSweep>, String> {
         if !step.is_of_function() {
             return Ok(None);
@@ -134,18 +140,18 @@ impl Driver<'_> {
         Ok(Some(FunctionSweep::new(step, names, &of_load)))
     }
 
-    /// Tells a hunt which holds of a sweep are known, and still to be tried.
+    /// Writes the holds that this run's sweeps have discovered but not tried to [`UNTRIED_FILE`], for a hunt to report.
     fn save_untried(&mut self, sweep: &Hold) {
         let untried = self.points.untried(sweep);
-        // Without the file, a hunt's table only lacks a row.
+        // Ignore errors: without the file, a hunt's closing table only fails to list the untried holds.
         let _ = std::fs::write(
             self.run.history.with_file_name(UNTRIED_FILE),
             serde_json::json!(untried).to_string(),
         );
     }
 
-    /// Tries one hold. Returns it as it was executed: without its point if no node was held. A sweep of functions holds
-    /// one of those that are `due`.
+    /// Tries one hold. Returns the outcome, and the hold as it was executed, whose point is `HoldPoint::Nothing` if no
+    /// node was held. In a sweep of functions, `due` lists the functions to wait at, and the first one entered is held.
     async fn try_hold<F: Future<Output = bool>>(
         &mut self,
         storm: &mut Storm,
@@ -176,7 +182,7 @@ impl Driver<'_> {
         let caught = || armed.as_ref().and_then(ArmedHold::caught);
         self.await_situation(storm, &situation, || caught().is_some())
             .await;
-        // A plain hold in a plan waits for its point during the whole step.
+        // A hold without a `meanwhile` event waits until the end of its step for a node to reach its point.
         let rest = storm.end.saturating_sub(self.now()).max(SETTLE);
         let more = if hold.meanwhile.is_empty() { rest } else { SETTLE };
         self.await_condition(storm, more, || caught().is_some()).await;
@@ -222,7 +228,8 @@ impl Driver<'_> {
             self.meanwhile(storm, &hold, &situation, node, id).await;
         } else {
             (hold.point, hold.meanwhile) = (HoldPoint::Nothing, vec![Meanwhile::Load]);
-            // Only the load has run, so there is nothing to expose.
+            // If the situation was just the load, nothing has disturbed the node, so skip the faults that would expose
+            // its state.
             hold.with.retain(|_| hold.during != During::Load);
         }
         self.finish_situation(storm, situation, held.is_some()).await;
@@ -232,11 +239,13 @@ impl Driver<'_> {
         (outcome, hold)
     }
 
-    /// Chooses the node that a situation is about, and the nodes to watch. If the hold itself names that node, a replay
-    /// gets the same one.
+    /// Returns the node that the situation is about (the one to depose, restart or let fall behind), and the nodes to
+    /// watch for the hold's point. For a snapshot or a restart, also writes that node into `hold`, so that a replay
+    /// uses the same one.
     async fn choose_nodes(&self, storm: &Storm, hold: &mut Hold) -> (usize, Target) {
         let nodes = &self.pacing.cluster.nodes;
-        // A snapshot travels to the node that the situation is about.
+        // When a connection is held during a snapshot transfer, the node to choose is the connection's receiver, not
+        // the hold's target.
         let (senders, is_connection) = (
             hold.target.clone(),
             matches!(hold.point, HoldPoint::Connection { .. }),
@@ -253,7 +262,8 @@ impl Driver<'_> {
             .unwrap_or_else(|_| nodes.clone());
         let mut places = Vec::from_iter((0..nodes.len()).filter(|node| selected.contains(&nodes[*node])));
         let leader = self.latest_leader(storm);
-        // The nodes take turns. The leader takes no part in its own succession, and cannot fall behind without one.
+        // Successive tries rotate through the nodes. Skip the leader for an election, in which it is cut off, and for a
+        // snapshot transfer, because it cannot fall behind while it leads.
         if matches!(hold.during, During::Election | During::Snapshot) && places.len() > 1 {
             places.retain(|node| Some(*node) != leader);
         }
@@ -266,7 +276,7 @@ impl Driver<'_> {
             {
                 (leader, self.target_of([leader]))
             }
-            // The nodes take turns as senders, because the leader would otherwise always be the first.
+            // Watch one sender at a time. If all were watched, the leader's connection would always be caught first.
             (During::Load, _) if is_connection => (node, self.target_of([node])),
             (During::Load, _) => (node, self.target_of(places)),
             (During::Snapshot | During::Restart, _) => {
@@ -277,7 +287,8 @@ impl Driver<'_> {
         }
     }
 
-    /// Lets the event of a hold happen, and then releases `node`, whose fault is `id`.
+    /// Makes the hold's `meanwhile` event happen while `node` is held, and then releases the node by undoing the fault
+    /// `id`. `first` is the situation in which the node was caught.
     async fn meanwhile(
         &mut self,
         storm: &mut Storm,
@@ -292,7 +303,8 @@ impl Driver<'_> {
             Some(Meanwhile::LeaderChange) => Some(During::Election),
             Some(Meanwhile::Again) => Some(hold.during.clone()),
             Some(Meanwhile::Action(name)) => Some(During::Action(name.clone())),
-            // The held thread may serve a request, and the client must still be waiting for its response.
+            // The held thread may be serving a request. Wait for at most half of the client's timeout, so that the
+            // client still gets the response.
             Some(Meanwhile::Load) if hold.is_of_function() => {
                 let (observer, limit) = (&self.run.observer, self.run.config.timeout / 2);
                 let enough = observer.acknowledged() + WRITES;
@@ -335,9 +347,9 @@ impl Driver<'_> {
         }
     }
 
-    /// Brings about a situation at `node`, waits for it, and heals the network, because a deposed leader must hear from its
-    /// successor before it goes on. For an election without a known leader, it cuts off one node after another, until
-    /// the writes stall.
+    /// Creates the situation `during` at `node`, and waits for it to happen. Then heals the network, because a deposed
+    /// leader must be able to hear from its successor when it is released. For an election without a known leader, cuts
+    /// off one node after another until the writes stall.
     async fn bring_about(
         &mut self,
         storm: &mut Storm,
@@ -361,8 +373,9 @@ impl Driver<'_> {
         }
     }
 
-    /// Exposes the state of a node that was held. An audit comes first, because a restart would hide a stuck thread. The
-    /// node is then read, and read again after a restart from its files.
+    /// Makes any damage to a node that was held visible to the clients. Runs a recovery audit first, because a restart
+    /// would hide a stuck thread. Then has the clients read through the node. If the hold allows kills and the node has
+    /// not already crashed, restarts it and reads again, to test what is in its files.
     async fn expose<F: Future<Output = bool>>(
         &mut self,
         storm: &mut Storm,
@@ -385,7 +398,9 @@ impl Driver<'_> {
         }
     }
 
-    /// Makes a node the leader, because many stores serve no read from the state of a follower.
+    /// Lets the clients read the state of `node`. If the hold allows partitions, uses them to make the node the leader,
+    /// because many systems serve no reads from a follower's state. With `--check-gap`, also waits for reads through
+    /// every node.
     async fn read_through(&mut self, storm: &mut Storm, hold: &Hold, node: usize) {
         if hold.with.contains(&StormPart::Partition) && !self.is_cut_short(storm) {
             self.set_storm(true, true);
@@ -409,7 +424,8 @@ impl Driver<'_> {
         }
     }
 
-    /// Starts to watch for the point of a hold, or for any of the `functions`. `None` if the cluster cannot.
+    /// Starts watching for a node to reach the point of the hold `fault`, or to enter any of `functions` if some are
+    /// given. Returns `None` if the cluster cannot set up the hold.
     pub(super) async fn arm(&self, fault: &FaultSpec, functions: &[String]) -> Option<ArmedHold> {
         let (hold, nemesis, number) = (Hold::of(fault)?, self.run.nemesis.clone(), self.number);
         let (is_optional, functions) = (hold.point == HoldPoint::Nothing, functions.to_vec());
@@ -433,7 +449,8 @@ impl Driver<'_> {
         armed.ok()
     }
 
-    /// Records a hold as an active fault if it has caught a node. Otherwise removes it.
+    /// If `hold` has caught a node, records it as an active fault and returns the fault's ID, which the caller must
+    /// undo. Otherwise disarms the hold and returns `None`.
     pub(super) async fn report_hold(&self, hold: ArmedHold, fault: &FaultSpec) -> Option<FaultId> {
         let (caught, mut reported) = (hold.caught()?, Hold::of(fault)?);
         reported.target = Target::Named(vec![caught.node.clone()]);
@@ -441,7 +458,7 @@ impl Driver<'_> {
             let name = function.name.clone();
             reported.point = HoldPoint::Function { name };
         }
-        // The history records the other faults by themselves.
+        // Omit the partitions and kills that accompany the hold, because each gets its own entry in the history.
         reported.with.clear();
         let fault = reported.fault();
         self.run.steering.auditor().disturb();

@@ -674,7 +674,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Lets the load only read for `--quiet-period`, from when the system can have recovered from the heal at `healed`.
+    /// Restricts the load to reads until `--quiet-period` after the system can be expected to have recovered. `healed`
+    /// is when the last fault was undone.
     async fn keep_quiet(&mut self, healed: Duration) {
         if let Some(period) = self.run.config.quiet_period {
             self.run.steering.set_quiet(true);

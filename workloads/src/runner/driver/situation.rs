@@ -15,7 +15,8 @@ use crate::runner::events::Watcher;
 /// Matches what a node logs while it receives a snapshot, but not while it takes its own.
 const TRANSFER: &str =
     r#"(?i)(install|appl[yi]|receiv|restor|load|incoming)[^"]{0,40}snapshot|\b(re)?sync\b"#;
-/// The writes that make up one occurrence of the load, or that a node misses at first, so that it needs a snapshot.
+/// The number of acknowledged writes after which the situation `During::Load` counts as having happened. Also the
+/// initial guess of how many writes a node must miss to need a snapshot.
 pub(super) const WRITES: u64 = 300;
 /// The longest wait for those writes.
 const WRITES_WITHIN: Duration = Duration::from_secs(8);
@@ -23,18 +24,19 @@ const WRITES_WITHIN: Duration = Duration::from_secs(8);
 /// A situation that is ready to begin, or has begun.
 pub(super) struct Situation {
     during: During,
-    /// The node that it is about. In an election, this is the old leader.
+    /// The node that the situation is about. In an election, this is the old leader.
     pub(super) node: usize,
-    /// The fault whose end begins it.
+    /// The kill or partition that keeps the node away. Undoing it starts the restart or the snapshot transfer.
     absence: Option<Applied>,
-    /// What shows that it has happened. Without a sign, it is an election.
+    /// The signal that the situation has happened. An election has none: it is detected by a write that the new
+    /// majority acknowledges.
     sign: Option<Sign>,
 }
 
 enum Sign {
     Event(Watcher),
     Action(Box<Action>),
-    /// The number of acknowledged writes.
+    /// The total number of acknowledged writes to wait for.
     Writes(u64),
 }
 
@@ -56,7 +58,8 @@ impl Driver<'_> {
         Some(self.apply(&fault.into(), self.number, self.now()).await?.0)
     }
 
-    /// Undoes a fault, and lets the load read through the nodes that return.
+    /// Undoes `fault`, if there is one, and announces that its nodes have returned, so that the load rereads keys
+    /// through them.
     pub(super) async fn bring_back(&self, fault: Option<Applied>) {
         if let Some(fault) = fault {
             self.undo(fault.id).await;
@@ -78,7 +81,8 @@ impl Driver<'_> {
         .await;
     }
 
-    /// Does what comes before a situation, which no hold should catch.
+    /// Sets up a situation: kills `node` before a restart, or partitions it until it has fallen behind before a
+    /// snapshot transfer. Call this before arming the hold, so that the hold catches none of these steps.
     pub(super) async fn prepare(
         &mut self,
         storm: &Storm,
@@ -102,7 +106,8 @@ impl Driver<'_> {
                     })
                     .await;
                 self.await_more_writes(storm, self.missed_writes).await;
-                // Many stores keep a long log in memory, but after a restart only what follows their last snapshot.
+                // Restart the other nodes, to force a snapshot transfer. Many systems keep a long log in memory, but
+                // after a restart have only the entries since their last snapshot.
                 if hold.uses(StormPart::Kill) && !self.is_cut_short(storm) {
                     self.restart(self.target_of(self.all_but(node))).await;
                     self.await_more_writes(storm, 1).await;
@@ -169,7 +174,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Waits until a situation has happened or `is_enough`, for a limited time.
+    /// Waits until the situation has happened, `is_enough` returns true, or a timeout passes.
     pub(super) async fn await_situation(
         &self,
         storm: &Storm,
@@ -188,7 +193,8 @@ impl Driver<'_> {
         .await;
     }
 
-    /// Undoes the faults of a situation, and records its action. A failure of that is expected if a node `was_held`.
+    /// Undoes the faults of a situation. If the situation is an operator action, also waits for the action and records
+    /// it. The action is allowed to fail if a node `was_held`.
     pub(super) async fn finish_situation(&mut self, storm: &mut Storm, situation: Situation, was_held: bool) {
         self.heal(storm).await;
         if let Some(Sign::Action(action)) = situation.sign {

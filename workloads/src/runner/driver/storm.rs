@@ -28,11 +28,13 @@ const POLL: Duration = Duration::from_millis(2);
 const FEWEST_ROUNDS: u32 = 3;
 /// The shortest time that a round waits for progress.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
-/// A restart that takes no longer than this costs a storm nothing that an election would not.
+/// The part of a node's startup time that [`can_afford_restart`] treats as free, because a storm would wait about as
+/// long for an election anyway.
 const QUICK_START: Duration = Duration::from_secs(2);
 /// The number of reads that [`Progress::Reads`] waits for.
 const READS: u32 = 20;
-/// A majority that serves gets this many writes to reach an untried step of saving, or else this much time.
+/// How long a round waits, once its majority is serving, for a node to reach an untried step of saving its state: until
+/// this many writes are acknowledged or this much time has passed.
 const SAVE_WITHIN: (u64, Duration) = (400, Duration::from_secs(12));
 
 /// The state of a storm in progress.
@@ -42,7 +44,7 @@ pub(super) struct Storm {
     active: Vec<FaultId>,
     delay: Option<FaultId>,
     late: Vec<LateConnection>,
-    /// The last request for a handover, until its result is recorded.
+    /// The latest leadership handover action, kept until its result is recorded.
     handover: Option<Action>,
     /// When the current round began.
     pub(super) since: Duration,
@@ -60,11 +62,11 @@ pub(super) struct Storm {
     save_kills: u32,
 }
 
-/// A hold of a connection, which may still be waiting for one.
+/// A hold that delays a connection between two nodes. It may not have caught a connection yet.
 struct LateConnection {
     hold: ArmedHold,
     fault: FaultSpec,
-    /// In how many half rounds it ends.
+    /// The number of half rounds until the hold is released.
     left: u32,
 }
 
@@ -78,14 +80,15 @@ impl Storm {
     }
 }
 
-/// Whether one more than the `restarts` so far would cost at most half of the `elapsed` time. A system that starts slowly
-/// would otherwise spend its storm starting, and hold no elections.
+/// Whether a storm can afford another restart: all its restarts, including that one, may cost at most half of the
+/// `elapsed` time. A system that starts slowly would otherwise spend the storm restarting, and hold no elections.
 fn can_afford_restart(restarts: u32, startup: Duration, elapsed: Duration) -> bool {
     startup.saturating_sub(QUICK_START) * (restarts + 1) <= elapsed / 2
 }
 
 impl Driver<'_> {
-    /// Starts to route the requests as a storm with these `parts` needs.
+    /// Returns the initial state of a storm with these `parts`, and switches the clients to the storm's routing of
+    /// requests.
     pub(super) async fn begin_storm(&mut self, turn: &Turn, parts: &[StormPart]) -> Storm {
         if self.executed.is_empty() && self.await_writes(Duration::ZERO).await {
             self.measure_widths(self.now() + CALM_START.min(turn.lasting / 6))
@@ -282,7 +285,8 @@ impl Driver<'_> {
             .await;
     }
 
-    /// Requests the handover or the removal of a round. Returns the removal, which is left to undo.
+    /// Starts this round's leadership handover or member removal, if it has one. For a removal, returns the fault's ID,
+    /// which the caller must undo.
     async fn request_change(&mut self, storm: &mut Storm, round: &Round) -> Option<FaultId> {
         match round.change? {
             Change::Handover(node) => {
@@ -302,11 +306,12 @@ impl Driver<'_> {
         }
     }
 
-    /// Called twice in each round. Releases the connections that are due, and may hold another.
+    /// Counts down the held connections, releases those that are due, and may start to hold another. Called twice in
+    /// each round.
     async fn turn_late_connections(&self, storm: &mut Storm, round: &Round) {
         storm.late.iter_mut().for_each(|late| late.left -= 1);
         self.release_connections(storm, |late| late.left == 0).await;
-        // The first round measures the failover time.
+        // Hold no connection until the first round has measured the failover time, which a hold could distort.
         if let Some((link, left)) = storm
             .rounds
             .late_connection(&round.majority)
@@ -322,7 +327,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Releases some of the late connections. The history gets those that have caught anything.
+    /// Releases the connection holds that `is_due` selects. Those that caught a connection are recorded in the history.
     async fn release_connections(&self, storm: &mut Storm, is_due: fn(&LateConnection) -> bool) {
         for late in Vec::from_iter(storm.late.extract_if(.., |it| is_due(it))) {
             if let Some(id) = self.report_hold(late.hold, &late.fault).await {
@@ -391,7 +396,8 @@ impl Driver<'_> {
             }
         };
         let mut timeout = storm.timeout(self.pacing.schedule.limit);
-        // Some systems start only while all nodes are connected, so the next cut must not come early.
+        // After a restart of all nodes, allow the longest timeout. Some systems start only while all nodes are
+        // connected, so the next partition must not come early.
         if round.restarts.len() == self.pacing.cluster.nodes.len() {
             timeout = self.pacing.schedule.limit;
         }
@@ -401,7 +407,8 @@ impl Driver<'_> {
         if round.until == Progress::Leader {
             self.traffic(|it| it.electing.clone_from(&round.majority));
         }
-        // A bare majority may need a connection that is held.
+        // A bare majority may be unable to progress without a connection that is held, so release the holds if it
+        // stalls.
         if !storm.late.is_empty() && !self.await_condition(storm, timeout / 3, has_progress).await {
             self.release_connections(storm, |_| true).await;
         }
@@ -450,7 +457,8 @@ impl Driver<'_> {
         storm.saves.lock().is_serving = true;
         let observer = &self.run.observer;
         let enough = observer.acknowledged() + SAVE_WITHIN.0;
-        // Steps such as a vote recur in every round, so a new round would catch them before any snapshot.
+        // Stay in this round so that a node has time to take a snapshot. Steps such as saving a vote recur in every
+        // round, so a new round would catch one of those first.
         let is_over = || observer.acknowledged() >= enough || self.now() >= storm.end;
         self.await_condition(storm, SAVE_WITHIN.1, is_over).await;
         let Some((node, what)) = storm.saves.lock().caught.clone() else {

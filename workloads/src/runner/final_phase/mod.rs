@@ -33,7 +33,8 @@ struct Healed {
     is_decided: bool,
     /// Whether the run is an experiment whose recovery deadline has passed.
     is_overdue: bool,
-    /// Whether a node is not ready, and has no deadline to wait for. The run can then no longer be valid.
+    /// Whether a node is not ready after the heal, and the run has no recovery deadline to wait for. The run can then
+    /// no longer be valid.
     is_hopeless: bool,
 }
 

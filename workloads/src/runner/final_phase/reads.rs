@@ -1,4 +1,4 @@
-//! The final reads: a first round of every key through every node, and the reasons for further rounds.
+//! The final reads: reads every key through every node, and repeats that while the system may still be settling.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,15 +26,16 @@ use crate::workload::{BROKER, Drain};
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
 /// How long the final reads go on after a violation. They then only help to explain it.
 const EXPLAINING: Duration = Duration::from_secs(3);
-/// The shortest pause before the final reads are repeated, while they lack commits and the model allows that.
+/// The shortest pause between rounds of final reads, while the reads miss acknowledged commits and the consistency
+/// model allows stale reads.
 const LAG_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs rounds of final reads.
 struct Rounds<'a, L> {
     workers: &'a mut Workers,
-    /// The reads of one round, for each node.
+    /// Returns the reads of one round for the node with the given index.
     last: &'a L,
-    /// The least time that a round gets in all.
+    /// The minimum time from the start of a round to its overall deadline.
     least_time: Duration,
     /// Turns true when the reads must stop.
     stop: watch::Receiver<bool>,
@@ -43,7 +44,7 @@ struct Rounds<'a, L> {
 }
 
 impl<L: Fn(usize) -> Vec<Invocation>> Rounds<'_, L> {
-    /// A round that gives up on a read after `patience`.
+    /// Plans a round that gives up on a node after `patience` without a successful read.
     fn plan(&self, patience: Duration) -> FinalReads {
         let now = self.workers.recorder.now();
         let deadline = Nanos(
@@ -53,7 +54,7 @@ impl<L: Fn(usize) -> Vec<Invocation>> Rounds<'_, L> {
         FinalReads::new(self.last, self.workers.nodes.len(), now, patience, deadline)
     }
 
-    /// The first round, which waits for the nodes until the deadline that `recovery` gives.
+    /// Plans the first round, which waits for the nodes until the deadline that `recovery` gives.
     fn plan_first(&self, healed: &Healed, recovery: Option<&Pacing<'_>>) -> FinalReads {
         let Some(pacing) = recovery else {
             return self.plan(if healed.is_hopeless {
@@ -126,7 +127,8 @@ impl Run<'_> {
         let (recorder, history) = (&workers.recorder.clone(), self.dir.join("history.jsonl"));
         // Read through every node, even if the load had fewer workers.
         workers.concurrency = workers.concurrency.max(workers.nodes.len());
-        // A worker ends when its node has no reads left, so one that moves would leave its own node unread.
+        // Keep each worker on its node. A worker exits when its current node has no reads left, so one that moved to
+        // another node would leave its original node unread.
         workers.moves_sessions = false;
         let (stop, _timer) = self.stop_after_violation(violation);
         let mut rounds = Rounds {
@@ -170,7 +172,8 @@ impl Run<'_> {
         }
         let mut catch_up = CatchUp::new(violation.clone(), history);
         while !*rounds.stop.borrow() && catch_up.needs_round(recorder).await? {
-            // Each round has its own limit, because it takes several to tell a lagging node from one that diverges.
+            // Give each round a fresh time limit, because it takes several rounds to tell a lagging node from one that
+            // has diverged.
             let (stop, _timer) = self.stop_after_violation(violation);
             rounds.stop = stop;
             rounds.read_again().await?;
@@ -188,7 +191,8 @@ impl Run<'_> {
         self.config.time_limit.max(load_lasted * stretch)
     }
 
-    /// Reads again, for up to `limit`, while the reads lack commits and the model allows that.
+    /// Repeats the reads for up to `limit`, while they miss acknowledged commits and the consistency model allows stale
+    /// reads.
     async fn await_commits(
         &self,
         rounds: &mut Rounds<'_, impl Fn(usize) -> Vec<Invocation>>,
@@ -207,7 +211,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A signal that stops the final reads [`EXPLAINING`] after a violation that decides the run, and the task that sends it.
+    /// Returns a flag that turns true [`EXPLAINING`] after a violation that decides the run, to stop the final reads.
+    /// Also returns the task that sets the flag, which the caller must keep alive.
     fn stop_after_violation(
         &self,
         violation: &watch::Receiver<Option<Violated>>,

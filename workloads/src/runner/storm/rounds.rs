@@ -21,7 +21,8 @@ const DELAY_MS: Range<f64> = 4.0..30.0;
 const OUTAGE_EVERY: u32 = 16;
 /// How long a round lasts after its progress, in milliseconds: from less than a round trip to hundreds of writes.
 const DWELL_MS: Range<f64> = 15.0..900.0;
-/// The same if a write is no sign of an election. Some of these rounds outlast the usual failure detectors.
+/// Replaces [`DWELL_MS`] if writes continue whichever node is cut off, so that a write does not show that an election
+/// has finished. Some of these rounds outlast the usual failure detectors.
 const BLIND_DWELL_MS: Range<f64> = 100.0..10_000.0;
 /// How soon the next round interrupts a handover, in milliseconds.
 const INTERRUPT_MS: Range<f64> = 2.0..120.0;
@@ -42,7 +43,7 @@ pub(in crate::runner) enum Progress {
 /// A request to the cluster about one of its nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::runner) enum Change {
-    /// The node is to lead.
+    /// Leadership is handed over to this node.
     Handover(usize),
     /// The node is removed, and added again once the others have acknowledged a write.
     Removal(usize),
@@ -58,7 +59,7 @@ pub(in crate::runner) struct Round {
     pub(in crate::runner) delay: Option<FaultKind>,
     /// The nodes that are killed and started again as the round begins.
     pub(in crate::runner) restarts: Vec<usize>,
-    /// What is requested once the faults of the previous round have ended.
+    /// The handover or member removal to request once the faults of the previous round have ended.
     pub(in crate::runner) change: Option<Change>,
     pub(in crate::runner) until: Progress,
     /// How long it lasts after that.
@@ -104,7 +105,7 @@ impl Rounds {
         }
     }
 
-    /// Draws the first round again, to cut off this node.
+    /// Restarts the sequence of rounds, and returns its first: a plain partition that cuts off `leader`.
     pub(in crate::runner) fn first(&mut self, leader: usize) -> Round {
         self.count = 0;
         self.next(Some(leader))
@@ -152,7 +153,8 @@ impl Rounds {
         round
     }
 
-    /// The change that a round requests, if any. `node` is not the leader, and may be behind.
+    /// Decides at random whether a round hands leadership to `node`, removes it, or does neither. `node` is not the
+    /// leader, and may be behind.
     fn change(&mut self, node: usize) -> Option<Change> {
         let handover = self
             .chance(StormPart::Handover, 0.2)
@@ -162,13 +164,15 @@ impl Rounds {
             .then_some(Change::Removal(node)))
     }
 
-    /// A connection to hold from now on, if any: its sender and its receiver in `majority`, and for how many half rounds.
+    /// Decides at random whether to start holding a connection between two nodes of `majority`. Returns its sender and
+    /// receiver, and the number of half rounds for which to hold it.
     pub(in crate::runner) fn late_connection(&mut self, majority: &[usize]) -> Option<([usize; 2], u32)> {
         let link = majority.sample_array(&mut self.random)?;
         (self.chance(StormPart::LateConnection, 0.4)).then(|| (link, self.random.random_range(1..=5)))
     }
 
-    /// A round whose majority has `node`, and the `leader` too. A [succession](Self::succession) can follow it.
+    /// Returns a round whose majority includes both `node` and `leader`. A [succession](Self::succession) round can
+    /// then make `node` the leader.
     pub(in crate::runner) fn around(&mut self, node: usize, leader: Option<usize>) -> Round {
         let mut order = Vec::from_iter(0..self.nodes.len());
         order.shuffle(&mut self.random);

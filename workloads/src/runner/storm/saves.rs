@@ -13,7 +13,8 @@ use crate::finding::file_pattern;
 pub(in crate::runner) struct Saves {
     /// The kinds of step that have had their kill. Files that differ only in a number or a random part are of one kind.
     tried: BTreeSet<(String, bool)>,
-    /// Whether the majority has acknowledged a write. A step counts again then, because only now can it lose one.
+    /// Whether the round's majority has acknowledged a write. Each kind of step gets one kill before that and one
+    /// after, because only the later kill can lose an acknowledged write.
     pub(in crate::runner) is_serving: bool,
     /// The node that waits for its kill, and what it did.
     pub(in crate::runner) caught: Option<(usize, String)>,

@@ -20,14 +20,17 @@ use crate::campaign::hunt::{avoid, vary};
 use crate::config::storm;
 use crate::system::vary::Params;
 
-/// A scenario lasts for this many operations, within [`LENGTHS`]. Fewer might leave its run inconclusive.
+/// A scenario lasts as long as this many operations take, clamped to [`LENGTHS`]. Fewer operations might leave its run
+/// inconclusive.
 const OPERATIONS: u32 = 750;
 const LENGTHS: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(20));
-/// Scenarios are added to a run until its load lasts this many times as long as its start and its check.
+/// Scenarios are added to a run until its load lasts this many times as long as it takes to start the cluster and check
+/// the history.
 const WORTHWHILE: u32 = 4;
 /// No scenario is added to a load of this length, so that a finding stays quick to reproduce.
 const LONGEST: Duration = Duration::from_secs(120);
-/// How often a repeat draws its settings, because not every size and set of faults suits its scenario.
+/// The number of attempts to build a run from random choices, because not every cluster size and set of faults suits a
+/// scenario.
 const DRAWS: usize = 8;
 
 /// The settings that the scenarios of one run share.
@@ -36,12 +39,12 @@ struct Setting<'a> {
     faults: FaultSet,
     style: Style,
     pace: Pace,
-    /// Whether the run is a repeat, which draws all that it can at random.
+    /// Whether the run repeats an entry that was already tried. Such a run randomizes its load, faults and settings.
     is_varied: bool,
 }
 
 impl<'a> Search<'a> {
-    /// The run that measures the system.
+    /// Builds the hunt's first run, which measures the system.
     pub(super) fn first_run(&self, random: &mut Random) -> Option<Experiment> {
         let choice = (Scenario::first(), *self.workloads().first()?, self.sizes()[0]);
         self.build(choice, false, &[], random)
@@ -59,7 +62,7 @@ impl<'a> Search<'a> {
         Some(self.cost(&run))
     }
 
-    /// The next run of `item`. Further entries of the `queue` may share its cluster.
+    /// Builds the next run of `item`. Other entries of `queue` may be appended to it, to reuse its cluster.
     pub(super) fn run(&self, item: &Item<'a>, queue: &[Item<'a>], random: &mut Random) -> Option<Experiment> {
         let Some(scenario) = item.scenario else {
             let is_light =
@@ -131,7 +134,7 @@ impl<'a> Search<'a> {
             faults,
         };
         match (self.space.length(), &mut experiment.faults) {
-            // A shorter fault would not outlast any lease.
+            // An idle scenario cannot be cut to fit `--time-limit`, because its faults would no longer outlast a lease.
             (Some(limit), _) if style == Style::Idle && limit < length => return None,
             (Some(limit), _) => experiment.end_at(limit),
             (None, Faults::Planned(steps)) if row.is_chained => {
@@ -157,8 +160,9 @@ impl<'a> Search<'a> {
         Some(experiment)
     }
 
-    /// The faults and events for one run. As in swarm testing (Groce et al., ISSTA 2012), most repeats lack a random
-    /// half of the kinds of fault, since one kind often repairs the state in which another would do harm.
+    /// Returns the faults and trigger events that one run may use. As in swarm testing (Groce et al., ISSTA 2012), most
+    /// repeated runs omit a random half of the kinds of fault, since one kind often repairs the state in which another
+    /// would do harm.
     fn faults_for(
         &self,
         workload: &Supported,
@@ -177,13 +181,14 @@ impl<'a> Search<'a> {
         let is_off =
             |fault: &FaultSpec| !off.is_empty() && off.contains(&plain(fault).label()) || is_suspect(fault);
         let mut set = set.without(is_off, |event| avoid::is_unlikely(event, self.past));
-        // A storm draws its own parts, so only findings narrow them.
+        // A storm picks a random subset of its parts itself, so remove only the parts that are suspected of causing
+        // earlier findings.
         (set.storm)
             .retain(|part| !suspects.contains("storm") && !storm::faults_of(*part).iter().any(is_suspect));
         set
     }
 
-    /// The faults of one scenario, and its length.
+    /// Generates the faults of one scenario, and returns them with the length of its load.
     fn draw(
         &self,
         scenario: Scenario,
@@ -208,7 +213,8 @@ impl<'a> Search<'a> {
         }
         let length = self.space.length().unwrap_or(whole_millis(length));
         let mut plan = Timeline::new(scenario, faults, pace, self.space, length, random);
-        // A workload's first try is not a later round, even if other workloads have had the scenario.
+        // Unless this run is a repeat, count only this workload's earlier runs. Its first try then gets the scenario's
+        // round 0, even if other workloads have already run the scenario.
         let earlier = self.runs(|it| setting.is_varied || it.workload == workload.workload.name());
         (plan.past, plan.round, plan.stretch) = (
             self.past,
@@ -218,16 +224,18 @@ impl<'a> Search<'a> {
         scenario.row().draw(plan)
     }
 
-    /// The length of load that justifies starting a cluster.
+    /// Returns how long a load must last to justify the cost of starting a cluster.
     fn worthwhile(&self, pace: &Pace) -> Duration {
         (pace.overhead * WORTHWHILE)
             .min(self.args.budget / WORTHWHILE)
             .min(LONGEST)
     }
 
-    /// Adds the next scenarios of the `queue` that suit the run, until it is long enough to justify starting a cluster.
-    /// A first try is joined only by others, so that it delays none of them. They keep their kind of load, unless the
-    /// cluster takes much longer to start and check than the first scenario lasts.
+    /// Appends suitable scenarios from `queue` to `first`, until the run is long enough to justify starting a cluster.
+    ///
+    /// If `first` is being tried for the first time, only untried scenarios are appended, so that no repeat delays a
+    /// first try. They must also have the same style of load as `first`. Any light style will do if the run's own style
+    /// is light, and starting and checking the cluster takes more than twice as long as `first` lasts.
     fn chain(
         &self,
         first: Link,

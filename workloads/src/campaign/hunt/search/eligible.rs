@@ -52,8 +52,8 @@ impl<'a> Search<'a> {
             .collect()
     }
 
-    /// Whether a scenario is still worth running. It is dropped if the system lacks what it needs, if its runs never reach a
-    /// verdict, or after [`FINDINGS`] findings.
+    /// Whether a scenario is still worth running. It is dropped if the system lacks what it needs, if its runs never
+    /// reach a verdict, or after [`FINDINGS`] findings.
     pub(super) fn is_open(&self, scenario: Scenario) -> bool {
         let is_own = |entry: &&Entry| {
             entry.is_finding() && entry.failed_in() == scenario && !avoid::is_inherent(entry)

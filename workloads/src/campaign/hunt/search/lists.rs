@@ -1,4 +1,5 @@
-//! Builds the entries of the three lists from the table and the workloads, and counts how often each was tried.
+//! Builds the entries of the scheduler's lists (scenarios, storms and holds) from `table.rs` and the supported
+//! workloads, and counts how often each entry was tried.
 
 use std::time::Duration;
 
@@ -16,18 +17,20 @@ pub(in crate::campaign::hunt) struct Item<'a> {
     pub(in crate::campaign::hunt) list: List,
     /// Its name in the closing table.
     pub(in crate::campaign::hunt) name: String,
-    /// Whether it stands for its workload. Such an entry is not repeated, because repeats draw their workloads.
+    /// Whether the entry exists to try a workload, rather than a row of the table. Such an entry is not repeated,
+    /// because the repeats of other entries choose among the workloads at random.
     pub(in crate::campaign::hunt) is_workload: bool,
     /// Whether it has had a conclusive try.
     pub(in crate::campaign::hunt) is_done: bool,
     /// How long the runs of its first try are expected to take, if it has had none.
     pub(in crate::campaign::hunt) cost: Duration,
     pub(super) tries: Tries,
-    /// The scenario, the workload and the cluster of its first try. Any scenario suits a workload that has none.
+    /// The scenario of the entry's first try, which also uses `workload` and the cluster size of `set`. `None` for a
+    /// workload that needs no particular scenario.
     pub(super) scenario: Option<Scenario>,
     pub(super) workload: &'a Supported,
     pub(super) set: &'a FaultSet,
-    /// Whether its repeats keep that cluster size.
+    /// Whether the entry's repeats keep the cluster size of `set`.
     pub(super) is_size_fixed: bool,
 }
 
@@ -45,8 +48,9 @@ impl Item<'_> {
     }
 }
 
-/// Counts the tries of an entry. Of its `all` runs, `first` had the settings of its first try, and `done` of those were
-/// conclusive. A try takes `turns` runs.
+/// Returns how often an entry was tried, where one try takes `turns` runs. `all` is the number of its runs, `first` the
+/// number of those that used the workload of its first try, and `done` the number of those `first` runs that were
+/// conclusive.
 fn tries(all: usize, first: usize, done: usize, turns: usize) -> Tries {
     match first - done {
         0 if done < turns => Tries::None,
@@ -56,8 +60,8 @@ fn tries(all: usize, first: usize, done: usize, turns: usize) -> Tries {
 }
 
 impl<'a> Search<'a> {
-    /// The entries that the system allows. The classic trials come first, and the others by their cost. Workloads that
-    /// resemble the main one come last.
+    /// Returns the entries that the system allows. Rows marked `is_first` come first, and then the other entries,
+    /// cheapest first. Workloads whose feature another workload already covers come last.
     pub(in crate::campaign::hunt) fn items(&self) -> Vec<Item<'a>> {
         let scenarios = Scenario::all().filter(|it| self.is_open(*it));
         let mut items = Vec::from_iter(scenarios.flat_map(|it| self.items_of(it)));
@@ -127,7 +131,8 @@ impl<'a> Search<'a> {
         sets.into_iter().filter_map(item).collect()
     }
 
-    /// The entry of a workload. It is tried under the stress that it needs, or else with races.
+    /// Returns the list entry for a workload. Its first try uses the scenario that offers the [`Stress`] that the
+    /// workload needs, or else the one that offers races.
     fn item_of_workload(&self, workload: &'a Supported) -> Option<Item<'a>> {
         let (name, set) = (workload.workload.name(), self.sizes()[0]);
         let runs = Vec::from_iter(self.runs(|it| it.workload == name));

@@ -59,7 +59,7 @@ impl<'a> Search<'a> {
         first.flatten().into_iter().chain(scheduled).filter(fits)
     }
 
-    /// A run for each entry of the lists, in the scheduler's order.
+    /// Builds a candidate run for each entry of the lists, in the scheduler's order.
     fn scheduled(self) -> impl Iterator<Item = Experiment> {
         let (mut items, mut random) = (self.items(), self.random());
         items.retain(Item::is_scheduled);
@@ -80,8 +80,8 @@ impl<'a> Search<'a> {
         Duration::from_secs_f64(runs.map(|it| it.trial.wall_s).sum::<f64>().max(0.0))
     }
 
-    /// Returns the first `Some` that `accept` gives for a candidate, trying the best candidates first. `running` has the
-    /// runs in progress, each with the time that it has taken so far.
+    /// Returns the first `Some` that `accept` gives for a candidate, trying the best candidates first. `running` has
+    /// the runs in progress, each with the time that it has taken so far.
     pub(super) fn first_beside<T>(
         &self,
         running: &[(&Experiment, Duration)],
