@@ -12,8 +12,9 @@ use crate::analysis::life::{Event, EventKind, Life};
 use crate::record::traffic::DIAGRAM;
 
 pub(super) const LABEL: &str = "Life of the write";
-/// The maximum number of lines about individual nodes. The label, the explanation, the acknowledgement, the new leaders
-/// and the read take one line each, which makes at most ten lines in all.
+/// The maximum number of lines about nodes in the verdict's section on the write's life. The section has at most ten
+/// lines, because five other items take one each: the heading, the story, the write's acknowledgement, the list of new
+/// leaders, and the read that missed the write.
 const NODE_LINES: usize = 5;
 /// The most events in one line. The first and the last ones are listed.
 const MOST_LISTED: usize = 6;

@@ -18,7 +18,8 @@ pub(crate) type Untried = BTreeMap<String, Vec<String>>;
 /// The points at which a run could hold a node, and the holds that it has tried.
 #[derive(Debug, Default)]
 pub(super) struct Points {
-    /// How often each call has occurred. Files that differ only in a number or a random part share a pattern.
+    /// For each situation, how often each file call occurred, keyed by the kind of call and a glob for its path. Paths
+    /// that differ only in a number or a random part have the same glob, such as `wal/*.log`, and are counted together.
     seen: BTreeMap<During, BTreeMap<(FileCall, String), u32>>,
     /// The holds that the run has armed, whether or not they caught anything.
     tried: Vec<(During, HoldPoint, Meanwhile)>,

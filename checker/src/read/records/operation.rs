@@ -222,9 +222,9 @@ impl Meaning {
             .then(|| status_in_output(row, &f, pool))
             .flatten();
         let status = status.or(in_output);
-        // A status code that does not mean success becomes the error text, if there is none yet. It makes a record
-        // without an explicit outcome indeterminate, and --missing-key-error, --mismatch-error and their hints match
-        // it.
+        // If the record has no error text, use its non-success status code as that text. A record with an error but no
+        // explicit outcome is indeterminate. --missing-key-error and --mismatch-error match against this text, as do
+        // the hints that suggest those flags.
         let has_code = code.is_some();
         error = error.or(code);
         let is = |role, wanted| row.get(role).and_then(truth) == Some(wanted);

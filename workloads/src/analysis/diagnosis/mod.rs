@@ -79,7 +79,7 @@ pub(crate) struct Diagnosis {
     #[serde(skip)]
     pub(crate) nodes: BTreeSet<String>,
     /// Faults from before the failure that are still relevant: those with lasting effects, such as operator actions,
-    /// and those without which experiments did not reproduce the failure.
+    /// and the last fault of each kind that is known to be needed to reproduce the failure.
     #[serde(skip)]
     pub(crate) lasting_faults: Vec<FaultRecord>,
     /// The last restart of each node of the proof.

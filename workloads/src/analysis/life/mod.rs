@@ -63,7 +63,8 @@ impl Life {
     }
 }
 
-/// Follows the subject's value through the nodes' files and packets. Fails with an explanation if that is impossible.
+/// Traces the value of the missed write through the nodes' recorded file changes and packets. Returns the reason as an
+/// error if the value cannot be traced.
 fn follow(
     history: &History,
     subject: &Subject<'_>,

@@ -32,7 +32,8 @@ use save::{complain_unsaved, save};
 
 /// The field of a history's header that says what the kind of cluster could not test.
 pub(super) const NOT_TESTED: &str = "not-tested";
-/// The field of a history's header that is set if each node was given different addresses for the members.
+/// The field of the history's header that is set if the nodes knew the same member by different addresses, because each
+/// sender had its own proxy for that member.
 pub(super) const DIFFERENT_ADDRESSES: &str = "different-addresses";
 
 /// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:

@@ -77,7 +77,8 @@ impl Action {
 }
 
 impl Driver<'_> {
-    /// Starts an action at `node`, unless the system file aims it at other nodes.
+    /// Starts the operator action `name` in the background. It runs on `node` if the system file does not define it, or
+    /// if its target is `One`, `Minority` or `Followers`. Otherwise it keeps the target from the system file.
     pub(super) async fn begin_action(&self, name: &str, node: usize) -> Option<Action> {
         let config = self.run.config;
         let of_file = config
