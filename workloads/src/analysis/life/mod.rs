@@ -23,6 +23,7 @@ use self::search::{Encoding, Search};
 use self::story::{Facts, Story};
 use self::subject::{Subject, end};
 use super::events::Role;
+use super::failovers::Ownership;
 use super::operations::describe;
 use super::summary::Conduct;
 use crate::record::disks::{DiskRecord, Period, RING_MB};
@@ -95,8 +96,7 @@ fn follow(
         tracks: &tracks,
         habits,
         reader,
-        has_member_change: (conduct.faults.iter())
-            .any(|it| it.kind == "membership" && it.from_ns <= span.1.0),
+        is_one_group: is_one_group(history, &conduct, span.1),
         new_leaders: &new_leaders(&conduct, nodes, span),
     };
     let (story, sentence) = facts.story().unzip();
@@ -133,6 +133,14 @@ fn find_copies<'a>(
     };
     let [likeliest, others @ ..] = Encoding::ALL;
     attempt(likeliest).or_else(|reason| others.into_iter().find_map(|it| attempt(it).ok()).ok_or(reason))
+}
+
+/// Whether all nodes formed one replica group up to `until`: the system has no shards, and its members did not change.
+fn is_one_group(history: &History, conduct: &Conduct, until: Nanos) -> bool {
+    let mut faults = conduct.faults.iter().filter(|it| it.from_ns <= until.0);
+    let first_fault = faults.clone().map(|it| Nanos(it.from_ns)).min().unwrap_or(until);
+    let standings = Vec::from_iter(conduct.standings.iter().map(|(at, it)| (Nanos(*at), it.clone())));
+    !Ownership::of(history, &standings, first_fault).is_sharded && !faults.any(|it| it.kind == "membership")
 }
 
 /// Returns each time between `from` and `to` at which a node was first seen as the leader of a term, with the index of

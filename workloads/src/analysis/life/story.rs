@@ -27,8 +27,8 @@ pub(super) struct Facts<'a> {
     pub(super) habits: Habits,
     /// The index of the node that the read was sent to.
     pub(super) reader: usize,
-    /// Whether the members changed before the read, so that the size of a majority is not known.
-    pub(super) has_member_change: bool,
+    /// Whether all nodes formed one replica group until the read. Otherwise the size of a majority is not known.
+    pub(super) is_one_group: bool,
     /// The nodes that were seen to become the leader between the write and the read.
     pub(super) new_leaders: &'a [(Nanos, usize)],
 }
@@ -97,7 +97,7 @@ impl Facts<'_> {
     }
 
     fn reader_had_copy(&self) -> Option<(Story, &'static str, String)> {
-        let mut code = "the read path, and the replay at a restart".to_owned();
+        let mut code = "the read path, and how entries are applied or replayed".to_owned();
         if !self.subject.came_back && !self.new_leaders.is_empty() {
             code += "; or at elections, if the log keeps the bytes of dropped entries";
         }
@@ -216,7 +216,7 @@ impl Facts<'_> {
     }
 
     fn has_majorities(&self) -> bool {
-        self.habits.is_replicated && !self.has_member_change
+        self.habits.is_replicated && self.is_one_group
     }
 
     fn is_majority(&self, nodes: usize) -> bool {

@@ -345,6 +345,15 @@ fn no_majority_applies_if_values_do_not_reach_every_node() {
 }
 
 #[test]
+fn no_majority_applies_to_shards_even_if_moves_take_values_to_every_node() {
+    let mut cluster = Cluster::new();
+    cluster.run.role(0, "n1", "leader", 1);
+    assert_eq!(cluster.store(1000, &[0], LOG, VALUE).story(), Some(TooFewCopies));
+    cluster.run.role(1, "n2", "leader", 1);
+    assert_eq!(cluster.story(), None);
+}
+
+#[test]
 fn copies_that_are_erased_before_the_promise_were_still_written() {
     let mut cluster = Cluster::new();
     cluster
