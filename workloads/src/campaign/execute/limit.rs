@@ -74,9 +74,10 @@ impl Limit {
 
     /// The number of clusters to run now. `runs` are the measured runs, oldest first.
     pub(super) fn width(self, machine: Machine, runs: &[Usage], throttle: Throttle) -> usize {
+        let filling = |each: f64| machine.processors as f64 / each;
         let width = match (self.is_throttled, self.is_fitted) {
-            (true, _) => fitting(machine, LEAST_PROCESSORS, runs).min(throttle.0),
-            (_, true) => fitting(machine, processors_of(runs), runs).min(ceiling(runs)),
+            (true, _) => fitting(machine, filling(least_processors_of(runs)).ceil(), runs).min(throttle.0),
+            (_, true) => fitting(machine, filling(processors_of(runs)).round(), runs).min(ceiling(runs)),
             _ => ceiling(runs),
         };
         width.clamp(1, self.most)
@@ -119,10 +120,19 @@ fn processors_of(runs: &[Usage]) -> f64 {
         .max(LEAST_PROCESSORS)
 }
 
-/// Returns how many clusters fit the machine, if each needs this many `processors` and the memory that `runs` have
-/// used. Returns 0 if no run has been measured yet.
-fn fitting(machine: Machine, processors: f64, runs: &[Usage]) -> usize {
-    let by_processors = (machine.processors as f64 / processors).round();
+/// How many processors the cheapest of the `runs` that ran alone has used.
+///
+/// A [`Throttle`] needs this bound, because it sees only the last second. Even a costly cluster is idle at times, for
+/// example while its nodes are down, and a cluster that is added then stays until its run ends.
+fn least_processors_of(runs: &[Usage]) -> f64 {
+    let alone = runs.iter().filter(|it| it.clusters == 1);
+    let used = alone.map(|it| it.processor_s / it.wall_s.max(f64::EPSILON));
+    used.reduce(f64::min).unwrap_or(0.0).max(LEAST_PROCESSORS)
+}
+
+/// Returns how many clusters fit the machine, if its processors suffice for `by_processors`, and each needs the memory
+/// that `runs` have used. Returns 0 if no run has been measured yet.
+fn fitting(machine: Machine, by_processors: f64, runs: &[Usage]) -> usize {
     let memory = runs.iter().map(|it| it.memory).max().unwrap_or(0).max(1);
     let by_memory = machine.memory as f64 * MEMORY_SHARE / memory as f64;
     let tried = runs.iter().map(|it| it.clusters).max().unwrap_or(0);
@@ -205,6 +215,13 @@ pub(super) mod tests {
             throttle = throttle.after(machine, running, processors, is_starved);
             assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), expected);
         }
+    }
+
+    #[test]
+    fn idle_moments_do_not_let_a_hunt_fill_the_machine_with_costly_clusters() {
+        let (machine, runs) = (machine(2, 64), [run(1.5, 1, false), run(0.4, 4, true)]);
+        let throttle = Throttle::new(machine).after(machine, 2, 0.1, false);
+        assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), 2);
     }
 
     #[test]
