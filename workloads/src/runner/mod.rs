@@ -59,7 +59,7 @@ mod timer;
 mod waiting;
 mod workers;
 
-pub(crate) use points::{UNTRIED_FILE, Untried};
+pub(crate) use points::{UNTRIED_FILE, Untried, mark_as_tried};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -15,6 +15,23 @@ pub(crate) const UNTRIED_FILE: &str = "untried-holds.json";
 /// situation, as in `hold-call during the load`.
 pub(crate) type Untried = BTreeMap<String, Vec<String>>;
 
+/// The key of `hold`'s sweep in [`Untried`].
+fn sweep_name(hold: &Hold) -> String {
+    format!("{} during {}", hold.clone().fault().label(), hold.during)
+}
+
+fn describe(point: &HoldPoint, event: &Meanwhile) -> String {
+    format!("{point} while {event}")
+}
+
+/// Removes a hold that has been tried from `untried`.
+pub(crate) fn mark_as_tried(untried: &mut Untried, hold: &Hold) {
+    if let (Some(holds), Some(event)) = (untried.get_mut(&sweep_name(hold)), hold.meanwhile.first()) {
+        let tried = describe(&hold.point, event);
+        holds.retain(|it| *it != tried);
+    }
+}
+
 /// The points at which a run could hold a node, and the holds that it has tried.
 #[derive(Debug, Default)]
 pub(super) struct Points {
@@ -42,7 +59,9 @@ impl Points {
     /// [`HoldPoint::Nothing`], and the try only observes which calls occur.
     pub(super) fn next(&mut self, sweep: &Hold) -> Hold {
         let first = self.combinations(sweep).into_iter().next();
-        let (_, point, event) = first.unwrap_or((0, HoldPoint::Nothing, Meanwhile::Load));
+        let (point, event) = (first.map(|(_, point, event)| (point, event)))
+            .or_else(|| self.known_call(sweep))
+            .unwrap_or((HoldPoint::Nothing, Meanwhile::Load));
         self.tried
             .push((sweep.during.clone(), point.clone(), event.clone()));
         Hold {
@@ -53,19 +72,47 @@ impl Points {
         }
     }
 
-    /// Records which holds `sweep` has left untried at its end. Returns the untried holds of all sweeps so far.
+    /// Returns an untried hold with the sweep's first event, on either side of a call that an earlier run has held.
+    /// Such holds need no try that only observes, which can take half of a short run.
+    fn known_call(&self, sweep: &Hold) -> Option<(HoldPoint, Meanwhile)> {
+        let event = (sweep.meanwhile.first()).filter(|_| sweep.point == HoldPoint::EachCall)?;
+        let both_sides = |point: &HoldPoint| match point {
+            HoldPoint::Call { call, files, .. } => {
+                Some([Side::Before, Side::After].map(|side| HoldPoint::Call {
+                    side,
+                    call: *call,
+                    files: files.clone(),
+                }))
+            }
+            _ => None,
+        };
+        let mut points = sweep.tried.iter().filter_map(|it| both_sides(&it.0)).flatten();
+        Some((
+            points.find(|it| self.tries(sweep, it, event) == 0)?,
+            event.clone(),
+        ))
+    }
+
+    /// How often this run and the earlier ones have tried a combination.
+    fn tries(&self, sweep: &Hold, point: &HoldPoint, event: &Meanwhile) -> usize {
+        let own = self.tried.iter().filter(|it| it.0 == sweep.during);
+        let earlier = sweep.tried.iter().map(|it| (&it.0, &it.1));
+        let all = own.map(|it| (&it.1, &it.2)).chain(earlier);
+        all.filter(|it| *it == (point, event)).count()
+    }
+
+    /// Records which holds `sweep` has left untried at its end, unless it has not observed any calls itself. Returns
+    /// the untried holds of all sweeps so far.
     pub(super) fn untried(&mut self, sweep: &Hold) -> &Untried {
+        if sweep.point == HoldPoint::EachCall && !self.seen.contains_key(&sweep.during) {
+            return &self.untried;
+        }
         let left = self
             .combinations(sweep)
             .into_iter()
             .filter(|(tries, ..)| *tries == 0);
-        let words = left
-            .map(|(_, point, event)| format!("{point} while {event}"))
-            .collect();
-        self.untried.insert(
-            format!("{} during {}", sweep.clone().fault().label(), sweep.during),
-            words,
-        );
+        let words = left.map(|(_, point, event)| describe(&point, &event)).collect();
+        self.untried.insert(sweep_name(sweep), words);
         &self.untried
     }
 
@@ -98,19 +145,14 @@ impl Points {
         } else {
             &sweep.meanwhile
         };
-        let tries = |point: &HoldPoint, event: &Meanwhile| {
-            let own = self
-                .tried
-                .iter()
-                .filter(|it| it.0 == sweep.during)
-                .map(|it| (&it.1, &it.2));
-            let earlier = sweep.tried.iter().map(|it| (&it.0, &it.1));
-            own.chain(earlier).filter(|it| *it == (point, event)).count()
-        };
         let all =
             (events.iter().enumerate()).flat_map(|event| points.iter().map(move |point| (point, event)));
         let mut all = Vec::from_iter(all.map(|((point, is_common, count), (place, event))| {
-            ((tries(point, event), *is_common, place, *count), point, event)
+            (
+                (self.tries(sweep, point, event), *is_common, place, *count),
+                point,
+                event,
+            )
         }));
         all.sort_by_key(|it| it.0);
         Vec::from_iter(
@@ -124,11 +166,44 @@ impl Points {
 mod tests {
     use super::*;
 
+    fn hold(json: &str) -> Hold {
+        Hold::of(&serde_json::from_str(json).expect("a fault")).expect("a hold")
+    }
+
+    #[test]
+    fn continued_sweep_holds_the_known_calls_before_it_observes() {
+        let sweep = hold(
+            r#"{"fault":"hold","target":"all","point":"each call","meanwhile":["load","kill"],
+            "tried":[["before rename db","kill"]]}"#,
+        );
+        let mut points = Points::default();
+        let holds = [(); 3].map(|()| points.next(&sweep));
+        assert_eq!(
+            holds.each_ref().map(|it| it.point.to_string()),
+            ["before rename db", "after rename db", "none"]
+        );
+        assert!(holds.iter().all(|it| it.meanwhile == [Meanwhile::Load]));
+        // The list of an earlier run therefore stays, without the holds of this one.
+        assert!(points.untried(&sweep).is_empty());
+        points.add(&During::Load, [((FileCall::Rename, "db".into()), 1)].into());
+        let mut untried = Points {
+            tried: Vec::new(),
+            ..points
+        }
+        .untried(&sweep)
+        .clone();
+        holds.iter().for_each(|it| mark_as_tried(&mut untried, it));
+        assert_eq!(
+            untried["hold-call during the load"],
+            ["after rename db while it is killed"]
+        );
+    }
+
     #[test]
     fn sweep_looks_first_and_then_tries_each_combination_once_with_renames_first() {
         let json = r#"{"fault":"hold","target":"all","point":"each call","meanwhile":["kill","load"],
-            "tried":[["after rename snap/*.tmp","kill"]]}"#;
-        let sweep = Hold::of(&serde_json::from_str(json).expect("a fault")).expect("a hold");
+            "tried":[["before rename snap/*.tmp","kill"],["after rename snap/*.tmp","kill"]]}"#;
+        let sweep = hold(json);
         let mut points = Points::default();
         assert_eq!(points.next(&sweep).point, HoldPoint::Nothing);
         let calls = [
@@ -145,7 +220,6 @@ mod tests {
             .map(|()| points.next(&sweep))
             .map(|it| format!("{} {:?}", it.point, it.meanwhile[0]));
         let expected = [
-            "before rename snap/*.tmp Kill",
             "before rename snap/*.tmp Load",
             "after rename snap/*.tmp Load",
             "before fsync wal Kill",
@@ -153,6 +227,7 @@ mod tests {
             "before fsync wal Load",
             "after fsync wal Load",
             "before rename snap/*.tmp Kill",
+            "after rename snap/*.tmp Kill",
         ];
         assert_eq!(order, expected);
         points.add(&During::Load, [((FileCall::Delete, "old".into()), 1)].into());

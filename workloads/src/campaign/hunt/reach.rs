@@ -15,6 +15,8 @@ use super::search::Item;
 use super::space::Space;
 use super::{vary, walks};
 use crate::analysis::count;
+use crate::config::hold::Hold;
+use crate::runner::{Untried, mark_as_tried};
 use crate::verdict::situation::Situation;
 
 /// The most names in a row; `hunt.json` has them all.
@@ -126,14 +128,16 @@ pub(super) fn lists(
 /// Returns the table row that counts the individual holds of file calls and connections. They need their own row,
 /// because a list entry counts as tried after one run, which tries only a few of them.
 fn hold_points(past: &[Entry]) -> Option<Row> {
-    // Keep only the latest list for each kind of sweep, since it already leaves out what earlier sweeps tried.
-    let latest = BTreeMap::from_iter(past.iter().flat_map(|it| &it.observation.untried_holds));
-    let missed = Vec::from_iter(latest.values().flat_map(|holds| holds.iter().cloned()));
+    // Keep only the latest list for each kind of sweep. Later sweeps may have tried some of its holds without making a
+    // list of their own.
+    let mut latest = Untried::from_iter(past.iter().flat_map(|it| it.observation.untried_holds.clone()));
     let tried = past
         .iter()
         .filter(|it| it.is_conclusive())
         .flat_map(|it| &it.executed)
         .flat_map(|it| &it.holds);
+    (tried.clone().filter_map(Hold::of)).for_each(|it| mark_as_tried(&mut latest, &it));
+    let missed = Vec::from_iter(latest.into_values().flatten());
     let reached = tried.filter(|it| it.kind.family() != "hold").count() as u64;
     (reached > 0 || !missed.is_empty()).then(|| Row {
         name: HELD_POINTS.to_owned(),
