@@ -21,7 +21,8 @@ use crate::config::hold::Hold;
 const PACE: u32 = 12;
 const LENGTHS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
 
-/// Plans a sweep over the file calls that a node makes while it receives a snapshot.
+/// Plans a sweep over the file calls that a node makes while it receives a snapshot. In the first run, a second
+/// snapshot arrives while the node is held. Each operator action then gets a run of its own.
 pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
     has_snapshots(plan).then_some(())?;
     sweep_calls(plan, During::Snapshot, Target::All)
@@ -166,6 +167,11 @@ fn sweep_calls(plan: &mut Timeline<'_>, during: During, target: Target) -> Optio
     )
 }
 
+/// The number of operator actions that the hunt may run.
+pub(super) fn action_count(space: &Space) -> usize {
+    BTreeSet::from_iter(space.sizes[0].all().iter().filter_map(|it| it.kind.action())).len()
+}
+
 fn actions(plan: &Timeline<'_>) -> Vec<FaultSpec> {
     let mut actions = plan.matching(|it| it.kind.action().is_some()).unwrap_or_default();
     actions.dedup_by_key(|it| it.label());
@@ -218,7 +224,13 @@ fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<(
     let mut parts = plan.faults.storm.clone();
     parts.retain(|part| *part == StormPart::Partition && plan.pace.failover != Failover::Never);
     parts.extend(plan.faults.survives_kills().then_some(StormPart::Kill));
-    let hold = hold.fitted(&parts, plan.named(&["power-failure"]).is_some())?;
+    let mut hold = hold.fitted(&parts, plan.named(&["power-failure"]).is_some())?;
+    // One run holds only a few calls, so let each run begin with another event. Otherwise it would take many runs
+    // before the second event is tried at all.
+    if hold.is_of_call() {
+        let first = plan.round.checked_rem(hold.meanwhile.len())?;
+        hold.meanwhile.rotate_left(first);
+    }
     let lasting = plan.start(hold.fault(), lasting);
     plan.now += lasting;
     Some(())

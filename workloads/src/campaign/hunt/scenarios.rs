@@ -9,7 +9,7 @@ use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Span, Target};
 use rand::seq::SliceRandom;
 
 use super::bursts;
-use super::experiment::{Entry, Faults, Random};
+use super::experiment::{Entry, Faults};
 use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, log_uniform, whole_millis};
@@ -624,9 +624,12 @@ fn bad_links(plan: &mut Timeline<'_>) -> Option<()> {
 pub(super) fn disks(plan: &mut Timeline<'_>) -> Option<()> {
     let disks = plan
         .matching(|fault| fault.kind.needs() == Ability::Disk && !is_damage(fault) && !holds_fsyncs(fault))?;
-    let disks: Vec<FaultSpec> = (disks.into_iter())
-        .flat_map(|fault| failing_calls(fault, plan.random))
-        .collect();
+    // At first, every call fails. If only some do, the next successful call often stores the same page again.
+    let share = match plan.round {
+        0 => Probability::ALWAYS,
+        _ => Probability::new((log_uniform(0.02..1.0, plan.random) * 100.0).round() / 100.0)?,
+    };
+    let disks = Vec::from_iter(disks.into_iter().flat_map(|fault| failing_calls(fault, share)));
     let (count, mut deck) = (disks.len(), plan.deck(disks));
     let crashes =
         plan.matching(|fault| killed(fault).is_some() && fault.kind.needs() == Ability::PowerFailure);
@@ -661,7 +664,7 @@ pub(super) fn disks(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 /// Splits disk errors by the call that fails. A store that stops at the first failed write never meets a failed fsync.
-fn failing_calls(fault: FaultSpec, random: &mut Random) -> Vec<FaultSpec> {
+fn failing_calls(fault: FaultSpec, share: Probability) -> Vec<FaultSpec> {
     let FaultKind::Disk {
         target,
         disk: DiskFault::Errors { read, .. },
@@ -669,8 +672,6 @@ fn failing_calls(fault: FaultSpec, random: &mut Random) -> Vec<FaultSpec> {
     else {
         return vec![fault];
     };
-    let share = (log_uniform(0.02..0.5, random) * 100.0).round() / 100.0;
-    let (some, none) = (Probability::new(share).expect("below 1"), Probability::NEVER);
     let errors = |(write, fsync)| {
         let (target, disk) = (
             target.clone(),
@@ -682,7 +683,9 @@ fn failing_calls(fault: FaultSpec, random: &mut Random) -> Vec<FaultSpec> {
         );
         FaultKind::Disk { target, disk }.into()
     };
-    [(none, some), (some, none)].map(errors).into()
+    [(Probability::NEVER, share), (share, Probability::NEVER)]
+        .map(errors)
+        .into()
 }
 
 /// One node is away for a long time under the highest write rate, to outlast even a long log.

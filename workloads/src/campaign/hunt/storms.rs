@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nemesis::FaultKind;
-use nemesis::fault::StormPart::{self, Delay, Hold, Kill, KillAll, KillAtSave, Partition};
+use nemesis::fault::StormPart::{self, Delay, Hold, Kill, KillAll, KillAtSave, MemberChange, Partition};
 
 use super::pace::Failover;
 use super::timeline::Timeline;
@@ -15,40 +15,53 @@ const LENGTHS: (Duration, Duration) = (Duration::from_secs(12), Duration::from_s
 const SAVED_OPERATIONS: u32 = 1000;
 
 /// Plans a storm: a rapid series of partitions, each of which leaves a different bare majority connected. Finds bugs in
-/// elections among nodes whose logs differ, and in deposed leaders. The first two storms include kills, so that even a
-/// short hunt has some. Later storms choose their parts at random.
+/// elections among nodes whose logs differ, and in deposed leaders. Some rounds also kill nodes. The first two storms
+/// are short, and later ones choose their other parts at random.
 pub(super) fn storm(plan: &mut Timeline<'_>) -> Option<()> {
-    let parts = match plan.round {
-        0 | 1 => vec![Partition, Hold, Delay, Kill, KillAll],
+    if plan.round < 2 {
+        return start(plan, vec![Partition, Hold, Delay, Kill, KillAll], Duration::ZERO);
+    }
+    let mut parts = mix(&plan.faults.storm, plan.random);
+    if !parts.contains(&Kill) {
+        parts.push(Kill);
+    }
+    start(plan, parts, time_for_all_rounds(plan))
+}
+
+/// Plans a storm in which no node restarts. Finds bugs in state that a node keeps in memory across several leaders,
+/// and that a restart would rebuild from its files.
+pub(super) fn partitions(plan: &mut Timeline<'_>) -> Option<()> {
+    let mut parts = match plan.round {
+        0 => vec![Partition, Hold, Delay],
         _ => mix(&plan.faults.storm, plan.random),
     };
-    start(plan, parts, Duration::ZERO)
+    parts.retain(|part| !matches!(part, Kill | KillAll | KillAtSave | MemberChange));
+    start(plan, parts, time_for_all_rounds(plan))
 }
 
 /// Plans a storm that kills a node at each step of saving its state (a rename, truncation or deletion), and then makes
 /// that node the leader. Finds files that are replaced in the wrong order.
 pub(super) fn saves(plan: &mut Timeline<'_>) -> Option<()> {
     plan.faults.storm.contains(&KillAtSave).then_some(())?;
-    start(
-        plan,
-        vec![Partition, Hold, KillAtSave],
-        plan.pace
-            .time_for(SAVED_OPERATIONS, LENGTHS.1 / 2)
-            .max(LENGTHS.0 * 2),
-    )
+    let mut least = (plan.pace.time_for(SAVED_OPERATIONS, LENGTHS.1 / 2)).max(LENGTHS.0 * 2);
+    if plan.round >= 2 {
+        least = least.max(time_for_all_rounds(plan));
+    }
+    start(plan, vec![Partition, Hold, KillAtSave], least)
+}
+
+/// How long a storm of [`ROUNDS`] rounds takes. Zero until a failover has been timed.
+fn time_for_all_rounds(plan: &Timeline<'_>) -> Duration {
+    match plan.pace.failover {
+        Failover::After(took) => took * ROUNDS,
+        _ => Duration::ZERO,
+    }
 }
 
 fn start(plan: &mut Timeline<'_>, mut with: Vec<StormPart>, least: Duration) -> Option<()> {
     with.retain(|part| plan.faults.storm.contains(part));
     with.contains(&Partition).then_some(())?;
-    let rounds = match plan.pace.failover {
-        Failover::After(took) if plan.round > 1 => took * ROUNDS,
-        _ => Duration::ZERO,
-    };
-    let lasting = rounds
-        .max(least)
-        .max(plan.pace.overhead * 3)
-        .clamp(LENGTHS.0, LENGTHS.1);
+    let lasting = least.max(plan.pace.overhead * 3).clamp(LENGTHS.0, LENGTHS.1);
     plan.start(FaultKind::Storm { with }.into(), lasting);
     Some(())
 }

@@ -165,11 +165,12 @@ static TABLE: &[Row] = {
         Row { name: "exercise",      plan: Any(scenarios::exercise), needs: Exercise, is_first: |space| !space.config.knows_leader(), ..ALONE },
 
         Row { name: "storm",         plan: Steps(storms::storm), sizes: Each, ..STORM },
+        Row { name: "partitions",    plan: Steps(storms::partitions), sizes: Largest, ..STORM },
 
         Row { name: "exchanges",     plan: Steps(walks::exchanges), is_first: |_| true, turns: walks::exchange_turns, ..HOLD },
         Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, ..STORM },
-        Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, ..CHECKED_SWEEP },
-        Row { name: "interruptions", plan: Steps(holds::interruptions), ..SWEEP },
+        Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, is_first: |_| true, turns: |space, _, _| 1 + holds::action_count(space), ..CHECKED_SWEEP },
+        Row { name: "interruptions", plan: Steps(holds::interruptions), turns: |space, _, _| holds::action_count(space), ..SWEEP },
         Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
         Row { name: "calls",         plan: Steps(holds::calls), style: Saves, ..SWEEP },
         Row { name: "startup",       plan: Steps(holds::startup), ..SWEEP },

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use nemesis::fault::{DiskFault, Event, StormPart};
+use nemesis::fault::{DiskFault, During, Event, Meanwhile, StormPart};
 use nemesis::plan::FaultStep;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 
@@ -103,7 +103,7 @@ fn all_once(flags: &str) -> Vec<Entry> {
 }
 
 fn is_storm(entry: &Entry) -> bool {
-    entry.experiment.scenario == Scenario("storm")
+    entry.experiment.scenario.row().list == Some(List::Storms)
 }
 
 /// Simulates a hunt to the end of its budget, in a system whose cluster costs `overhead` seconds for each run.
@@ -383,14 +383,14 @@ fn runs_in_progress_are_not_chosen_again_and_plans_wait_for_the_first_result() {
         first.len() > 3
             && first[1..]
                 .iter()
-                .all(|it| it.scenario == Scenario("storm") || it.is_calm()),
+                .all(|it| it.scenario.row().list == Some(List::Storms) || it.is_calm()),
         "{first:?}"
     );
     let later = beside(&hunt, &simulate(&hunt, 3, |_| {}));
     let others = Vec::from_iter(
         later
             .iter()
-            .filter(|it| it.scenario != Scenario("storm") && it.scenario != Scenario("saves")),
+            .filter(|it| !["storm", "partitions", "saves"].contains(&it.scenario.0)),
     );
     let distinct = BTreeSet::from_iter(others.iter().map(|it| (it.scenario, &it.workload, it.nodes)));
     assert!(
@@ -771,6 +771,22 @@ fn walked(flags: &str, scenario: Scenario, occurrences: u32) -> Vec<Vec<FaultSte
         }
     });
     turns(&past, scenario)
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn first_tries_overlap_each_action_with_a_snapshot_transfer_and_interrupt_each_action() {
+    let past = all_once("--system etcd --nodes 3 --workload mix");
+    let sweeps = |name| {
+        let turns = turns(&past, Scenario(name));
+        Vec::from_iter((turns.iter()).filter_map(|steps| crate::config::hold::Hold::of(&steps[0].fault)))
+    };
+    let actions = || ["compact", "defragment"].map(str::to_owned);
+    let first_events = Vec::from_iter(sweeps("catchup").into_iter().map(|it| it.meanwhile[0].clone()));
+    assert_eq!(first_events[0], Meanwhile::Again);
+    assert_eq!(first_events[1..3], actions().map(Meanwhile::Action));
+    let situations = Vec::from_iter(sweeps("interruptions").into_iter().map(|it| it.during));
+    assert_eq!(situations[..2], actions().map(During::Action));
 }
 
 #[test]
@@ -1160,10 +1176,10 @@ fn first_try_of_each_workload_meets_the_actions_without_other_faults() {
 }
 
 #[test]
-fn an_fsync_fails_alone_and_then_the_power() {
+fn first_disk_errors_fail_every_fsync_and_no_write_before_a_power_failure() {
     let past = all_once("--system valkey --nodes 1 --nemesis disk-error,power-failure");
     let steps = turns(&past, Scenario("disks")).remove(0);
-    let is_fsync_only = |step: &FaultStep| matches!(step.fault.kind, FaultKind::Disk { disk: DiskFault::Errors { write, fsync, .. }, .. } if write.get() == 0.0 && fsync.get() > 0.0);
+    let is_fsync_only = |step: &FaultStep| matches!(step.fault.kind, FaultKind::Disk { disk: DiskFault::Errors { write, fsync, .. }, .. } if write.get() == 0.0 && fsync.get() == 1.0);
     let is_wanted = |pair: &[FaultStep]| is_fsync_only(&pair[0]) && pair[1].fault.label() == "power-failure";
     assert!(steps.windows(2).any(is_wanted), "{steps:?}");
 }
@@ -1481,6 +1497,20 @@ fn store_with_a_leader_is_measured_briefly_and_then_gets_storms_on_both_sizes() 
             [("write-once", 3), ("write-once", 5)]
         );
     }
+}
+
+#[test]
+fn one_of_the_first_storms_has_all_its_rounds_and_no_restart() {
+    let past = first_tries_with(&hunt(RAFT).expect("valid"), |it| {
+        it.observation.failover_ms = Some(2000);
+    });
+    let step = turns(&past, Scenario("partitions")).remove(0).remove(0);
+    let parts = [StormPart::Partition, StormPart::Hold, StormPart::Delay];
+    assert_eq!(crate::config::storm::parts(&step.fault), Some(&parts[..]));
+    assert_eq!(
+        step.lasting.0,
+        Duration::from_secs(2) * crate::config::storm::ROUNDS
+    );
 }
 
 #[test]
