@@ -11,8 +11,9 @@ use super::actions::Action;
 use super::storm::Storm;
 use crate::config::hold::Hold;
 use crate::runner::events::Watcher;
+use crate::system::SystemSpec;
 
-/// Matches what a node logs while it receives a snapshot, but not while it takes its own.
+/// A guess at what a node logs while it receives a snapshot, but not while it takes its own.
 const TRANSFER: &str =
     r#"(?i)(install|appl[yi]|receiv|restor|load|incoming)[^"]{0,40}snapshot|\b(re)?sync\b"#;
 /// The number of acknowledged writes after which the situation `During::Load` counts as having happened. Also the
@@ -38,6 +39,12 @@ enum Sign {
     Action(Box<Action>),
     /// The total number of acknowledged writes to wait for.
     Writes(u64),
+}
+
+/// The pattern of the log line that shows a snapshot transfer. The guess is used only if the system file names no line,
+/// because it can match an unrelated one. A hold would then stop waiting before the snapshot has arrived.
+fn transfer_pattern(system: &SystemSpec) -> String {
+    (system.snapshot_log.as_deref()).map_or(TRANSFER.to_owned(), regex_lite::escape)
 }
 
 impl Driver<'_> {
@@ -134,10 +141,7 @@ impl Driver<'_> {
                 None
             }
             During::Snapshot => {
-                let pattern = match &self.run.config.system.snapshot_log {
-                    Some(text) => format!("{TRANSFER}|{}", regex_lite::escape(text)),
-                    None => TRANSFER.to_owned(),
-                };
+                let pattern = transfer_pattern(&self.run.config.system);
                 self.watch_node(Event::Log { pattern }, node).await
             }
             During::Restart => self.watch_node(Event::Rejoin, node).await,
@@ -200,5 +204,18 @@ impl Driver<'_> {
         if let Some(Sign::Action(action)) = situation.sign {
             self.end_action(Some(*action), was_held.then_some("a hold")).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_line_of_the_system_file_shows_a_transfer() {
+        let etcd = SystemSpec::find("etcd").expect("built in");
+        let pattern = regex_lite::Regex::new(&transfer_pattern(&etcd)).expect("a valid pattern");
+        assert!(pattern.is_match("7a22 [commit: 452] restored snapshot [index: 452, term: 4]"));
+        assert!(!pattern.is_match("read indexes queueing up and waiting to be in sync with leader"));
     }
 }
