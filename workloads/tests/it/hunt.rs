@@ -288,9 +288,9 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
 #[test]
 fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
     let dir = folder();
-    // The node's first two restarts are slow, but only in a run with a plan, so the hunt's earlier runs are unaffected.
+    // The node's first two restarts are slow, but only in the third run, so that the hunt has measured quick ones.
     let script =
-        "echo >> starts; case $(wc -l < starts) in 2|3) grep -q ^plan ../test.toml && sleep 5;; esac";
+        "echo >> starts; case $(wc -l < starts) in 2|3) grep -q plans/3- ../test.toml && sleep 5;; esac";
     let system = after_script(dir.path(), script);
     let out = dir.path().join("hunt");
     let line = format!(
