@@ -23,7 +23,7 @@ class Subject:
     jars: tuple[str, ...]
     # The values of `--known-bug`, for a control that has another bug than its row.
     known_bugs: tuple[str, ...]
-    # The values of `--except` and `--param`, for a control whose other bug no signature describes narrowly enough.
+    # The values of `--except` and `--param`, to avoid another bug that no signature describes narrowly enough.
     excepted: tuple[str, ...]
     params: tuple[str, ...]
 

@@ -146,10 +146,10 @@ class Search:
         if self.method in ("guest", "repeat"):
             return self.simulate(flags)
         flags += ["--budget", f"{self.args.budget}s"]
+        flags += [f"--param={param}" for param in self.subject.params]
         if self.side == "control":
             flags += [f"--known-bug={bug}" for bug in self.subject.known_bugs]
             flags += [f"--except={name}" for name in self.subject.excepted]
-            flags += [f"--param={param}" for param in self.subject.params]
         campaign = [self.method, *flags, "--no-reduce", "--out", str(self.folder / self.method)]
         if self.method == "crash":
             self.execute("crash", *flags, "--store", str(self.folder))
