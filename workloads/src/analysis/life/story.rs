@@ -152,6 +152,9 @@ impl Facts<'_> {
         if self.new_leaders.iter().any(|(_, node)| *node == self.reader) {
             code += ", and at the election of that node";
         }
+        if self.tracks[self.reader].0.is_empty() {
+            code += "; or at how a node catches up, because that node never got a copy";
+        }
         let fact = "a majority had copies, but the node that was read had none";
         is_fact.then_some((Story::ReaderLackedCopy, fact, code))
     }

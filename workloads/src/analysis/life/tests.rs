@@ -202,6 +202,15 @@ fn sync_covers_neither_a_later_write_nor_one_whose_sync_has_failed() {
 }
 
 #[test]
+fn catching_up_is_suspected_only_if_the_reader_never_gets_a_copy() {
+    let mut cluster = Cluster::new();
+    let sentence = cluster.store(1000, &[0, 1], LOG, VALUE).life().sentence;
+    assert!(sentence.contains("catches up"), "{sentence}");
+    let sentence = cluster.store(5000, &[2], LOG, VALUE).life().sentence;
+    assert!(sentence.ends_with("leadership before a read"), "{sentence}");
+}
+
+#[test]
 fn reader_without_a_copy_is_told_apart_from_erased_copies() {
     let mut cluster = Cluster::new();
     assert_eq!(
