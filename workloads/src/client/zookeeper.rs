@@ -166,7 +166,11 @@ impl Session {
         hello.extend_from_slice(&[0; 16]);
         hello.push(0); // not read-only
         session.send(&hello).await?;
-        let welcome = session.receive().await?;
+        // A server that is not part of a quorum accepts the connection, and then closes it.
+        let welcome = session.receive().await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => io::Error::other("the server closed the connection"),
+            _ => error,
+        })?;
         let granted = welcome.get(4..8).map(big_endian);
         // A server refuses a session by granting a timeout of zero.
         if granted.is_none_or(|granted| granted <= 0) {
@@ -295,6 +299,22 @@ mod tests {
                 .contains("not a znode version")
         );
         assert!(Request::of(&["fetch", "/k"]).is_err());
+    }
+
+    #[tokio::test]
+    async fn server_that_closes_a_new_connection_is_unavailable() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let server = async {
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            stream.shutdown().await.expect("closed");
+            stream
+        };
+        let (session, _stream) = tokio::join!(Session::open(address), server);
+        let error = session.expect_err("no session").to_string();
+        assert!(crate::system::is_unavailable(&error), "{error}");
     }
 
     #[test]

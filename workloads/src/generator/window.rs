@@ -3,7 +3,7 @@
 use rand::Rng;
 
 use super::{KeyChoice, Places, Unused, key_number};
-use crate::system::{Outcome, is_reply, is_unavailable};
+use crate::system::Outcome;
 
 /// The keys in use, with a generator's state for each.
 ///
@@ -98,7 +98,7 @@ impl<K> Window<K> {
     /// Gives a key back the operation that ended with `outcome`, if that operation never reached a node. Otherwise an
     /// outage would use up the keys, and no key would be written both before and after a restart.
     pub(crate) fn refund_if_unsent(&mut self, name: &str, outcome: &Outcome) {
-        if matches!(outcome, Outcome::Fail { error } if is_unavailable(error) && !is_reply(error))
+        if outcome.is_unsent()
             && let Some(slot) = self.slots.iter_mut().find(|slot| slot.name == name)
         {
             slot.left = slot.left.saturating_add(1);

@@ -11,7 +11,7 @@ use hyper::header::HeaderMap;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use super::error_code::ErrorCode;
+use super::error_code::{ErrorCode, is_reply, is_unavailable};
 use super::pointer::Pointer;
 use super::template::{Bindings, JsonTemplate, Template};
 use super::{Encoding, is_read};
@@ -74,6 +74,11 @@ impl Outcome {
     /// It may or may not have happened.
     pub(crate) fn info(error: impl Into<String>) -> Self {
         Self::Info { error: error.into() }
+    }
+
+    /// Whether it certainly did nothing, because the client had no connection to a node.
+    pub(crate) fn is_unsent(&self) -> bool {
+        matches!(self, Self::Fail { error } if is_unavailable(error) && !is_reply(error))
     }
 
     /// A definite failure, in which the node redirected the client to another node.

@@ -1,5 +1,7 @@
 //! The `write-once` workload: no key is written twice, so no later write can hide a loss.
 
+use std::collections::BTreeSet;
+
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
@@ -31,8 +33,10 @@ struct FreshKeys {
     rng: ChaCha12Rng,
     /// The number of writes so far, including those that wait for their turn.
     drawn: usize,
-    /// The keys whose write has completed with any outcome.
+    /// The keys whose write may have reached a node, whatever its outcome. The final reads cover these.
     sent: Vec<String>,
+    /// The workers whose latest operation failed for lack of a connection.
+    disconnected: BTreeSet<usize>,
     /// The keys that must exist, oldest first.
     acknowledged: Vec<String>,
 }
@@ -43,6 +47,7 @@ impl FreshKeys {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
             drawn: 0,
             sent: Vec::new(),
+            disconnected: BTreeSet::new(),
             acknowledged: Vec::new(),
         }
     }
@@ -82,7 +87,15 @@ impl Generator for FreshKeys {
         self.draw(context, Some(f))
     }
 
-    fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {
+    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
+        // During an outage, thousands of writes fail without being sent, and reading them all would take longer than the
+        // load. A worker's first such failure is still read, because its client may wrongly report a write as failed
+        // when the connection breaks under it.
+        if !outcome.is_unsent() {
+            self.disconnected.remove(&context.worker);
+        } else if !self.disconnected.insert(context.worker) {
+            return;
+        }
         if invocation.f == "set" {
             self.sent.push(invocation.key.clone());
             if matches!(outcome, Outcome::Ok { .. }) {
@@ -115,8 +128,6 @@ impl Load for FreshKeys {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
     use crate::system::SystemSpec;
 
@@ -135,6 +146,28 @@ mod tests {
         assert_eq!(
             BTreeSet::from_iter(load.final_reads(0).into_iter().map(|it| it.key)),
             written
+        );
+    }
+
+    #[test]
+    fn final_reads_leave_out_the_writes_of_a_worker_that_was_already_disconnected() {
+        let system = SystemSpec::find("kvnode").expect("built in");
+        let mut load = FreshKeys::new(&LoadOptions::for_system(&system, 1, 10, 400));
+        let unsent = || Outcome::fail("connection refused");
+        for (worker, key, outcome) in [
+            (0, "first", unsent()),
+            (1, "other worker", unsent()),
+            (0, "second", unsent()),
+            (0, "refused", Outcome::fail("503 no leader")),
+            (0, "first again", unsent()),
+            (0, "unknown", Outcome::info("connection reset")),
+        ] {
+            let write = Invocation::new("set", key, Value::Int(1));
+            load.update(Context::at(0, worker, 0), &write, &outcome);
+        }
+        assert_eq!(
+            Vec::from_iter(load.final_reads(0).into_iter().map(|it| it.key)),
+            ["first", "other worker", "refused", "first again", "unknown"]
         );
     }
 }
