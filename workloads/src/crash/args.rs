@@ -81,6 +81,9 @@ pub(crate) struct CrashArgs {
     /// For `hunt`: a limit that also covers the recording, the reductions and the stacks
     #[arg(long, hide = true, value_parser = duration, value_name = "TIME")]
     pub(super) within: Option<Duration>,
+    /// For `hunt`: stop once there is a finding and the required states are checked. No effect with known bugs
+    #[arg(long, hide = true)]
+    pub(super) stop_on_first: bool,
     /// For `replay`: stop after the required states and this many in all. Record no stacks
     #[arg(long, hide = true, value_name = "N")]
     pub(super) enough: Option<u64>,

@@ -42,6 +42,8 @@ pub(super) struct Plan<'a> {
     pub(super) limit: Option<Instant>,
     /// The number of states after which the optional ones are left out.
     pub(super) enough: Option<u64>,
+    /// Whether the optional states are left out once there is a finding.
+    pub(super) stops_at_finding: bool,
     pub(super) jobs: usize,
     /// Every test holds it, and a confirmation holds it alone.
     pub(super) turn: &'a RwLock<()>,
@@ -238,7 +240,10 @@ impl<'a> Explorer<'a> {
                     .iter()
                     .all(|point| explored.points.contains(point))
         };
-        Instant::now() > self.plan.deadline || self.is_stopped() || self.plan.enough.is_some_and(has_covered)
+        Instant::now() > self.plan.deadline
+            || self.is_stopped()
+            || self.plan.enough.is_some_and(has_covered)
+            || self.plan.stops_at_finding && has_covered(0) && self.has_new_finding()
     }
 
     fn may_reduce(&self) -> bool {

@@ -215,6 +215,8 @@ impl Crash {
             interrupted: &interrupted,
             limit: args.within.and_then(|time| started.checked_add(time)),
             enough: args.enough,
+            // Later states may show that a failure is a known bug, and a pass would then need the whole search.
+            stops_at_finding: args.stop_on_first && self.profile.known_bugs.is_empty(),
             jobs: args.jobs.map_or(usual, usize::from),
             turn: &RwLock::new(()),
         };

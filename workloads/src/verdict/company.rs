@@ -34,6 +34,8 @@ pub(crate) enum Review {
 pub(crate) struct Demands {
     /// Whether a slow but correct system can fail the workload's check, as with a lease or a background job.
     pub(crate) has_deadlines: bool,
+    /// Whether the run failed only by its history, and no known bug could accept that under another name.
+    pub(crate) is_proven: bool,
     /// Whether every inconclusive run prevents a pass.
     pub(crate) must_pass: bool,
     /// A stall needs no repetition if it lasted for this long after all other runs had ended. `None` if every stall
@@ -81,7 +83,7 @@ impl Company {
                 Demands {
                     has_deadlines,
                     must_pass: true,
-                    recovery_limit: None,
+                    ..Demands::default()
                 },
             )
         } else if self.has_others && (self.is_starved || self.may_collide && run.is_none()) {
@@ -93,14 +95,16 @@ impl Company {
 
     /// Whether sharing the machine could have caused `finding`. A shared file or server can cause any finding. Slowness
     /// cannot excuse a consistency violation, unless the check has deadlines. It can cause a stall, a crash (a node may
-    /// exit when its own timer expires), or a divergence (replicas have a limited time to agree).
+    /// exit when its own timer expires), or make a stale read look like a divergence (replicas have a limited time to
+    /// agree). The latter matters only if stale reads are accepted.
     fn may_explain(self, finding: &Finding, demands: Demands) -> bool {
         let timed = [
             IncidentKind::Crash,
             IncidentKind::Assertion,
             IncidentKind::Divergence,
         ];
-        let is_timed = demands.has_deadlines || timed.iter().any(|it| it.name() == finding.signature.what);
+        let has_timed_name = timed.iter().any(|it| it.name() == finding.signature.what);
+        let is_timed = demands.has_deadlines || has_timed_name && !demands.is_proven;
         let is_doubtful_stall = finding.signature.is_stall() && !self.has_stalled_alone(finding, demands);
         self.may_collide || is_doubtful_stall || self.is_starved && is_timed
     }
@@ -164,9 +168,26 @@ mod tests {
             let demands = Demands {
                 has_deadlines,
                 must_pass: true,
-                recovery_limit: None,
+                ..Demands::default()
             };
             assert_eq!(reviews(Some(&run), demands), expected, "{anomalies:?}");
+        }
+    }
+
+    #[test]
+    fn divergence_that_the_history_proves_needs_no_confirmation() {
+        let run = Assessment::new(vec![Signature::new("divergence").into()], []);
+        for (is_proven, has_deadlines, expected) in [
+            (true, false, [Accept, Accept, Accept, Confirm]),
+            (true, true, [Accept, Accept, Confirm, Confirm]),
+            (false, false, [Accept, Accept, Confirm, Confirm]),
+        ] {
+            let demands = Demands {
+                has_deadlines,
+                is_proven,
+                ..Demands::default()
+            };
+            assert_eq!(reviews(Some(&run), demands), expected, "{demands:?}");
         }
     }
 

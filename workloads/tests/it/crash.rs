@@ -100,6 +100,31 @@ fn a_rename_without_a_sync_is_one_finding_that_names_the_file_and_replays() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn stop_on_first_shortens_only_a_search_with_a_finding_and_without_known_bugs() {
+    let dir = folder();
+    let search = |bug: &str, flags: &str, code: i32| {
+        let system = journal(dir.path(), bug, "");
+        explore(dir.path(), &format!("{system} --stop-on-first{flags}"), code)
+    };
+    let stopped = search("unsynced-snapshot", "", 1);
+    assert!(
+        cause(&stopped["findings"][0]).starts_with("`snapshot` must be durable before call "),
+        "{stopped:#}"
+    );
+    assert!(
+        stopped["points_checked"].as_u64() < stopped["points"].as_u64(),
+        "{stopped:#}"
+    );
+    for whole in [
+        search("unsynced-snapshot", " --known-bug=stale-read=other", 1),
+        search("none", "", 0),
+    ] {
+        assert_eq!(whole["points_checked"], whole["points"], "{whole:#}");
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn a_torn_tail_that_shows_only_after_further_writes_is_found() {
     let finding = finding(folder().path(), "torn-tail");
     assert!(

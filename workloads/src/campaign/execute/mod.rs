@@ -267,8 +267,10 @@ impl Finished {
     /// Decides whether to accept this run, which used the settings `config`, or to repeat it alone. Set `must_pass` if
     /// any inconclusive run prevents the command from passing.
     pub(crate) fn review(&self, config: &Settings, must_pass: bool) -> Review {
+        let has_no_incident = (self.ran.results.as_ref()).is_some_and(|it| it.anomalies.is_empty());
         let demands = Demands {
             has_deadlines: has_deadlines(config),
+            is_proven: has_no_incident && config.known_bugs().is_empty(),
             must_pass,
             // The clock of a simulated run does not measure real time.
             recovery_limit: config.simulation.is_none().then(|| config.least_recovery_limit()),

@@ -87,6 +87,7 @@ impl Planned {
             format!("--seed={}", args.seed),
         ];
         let flags = (flags.into_iter())
+            .chain((!args.keep_going).then(|| "--stop-on-first".to_owned()))
             .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
             .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")));
         (is_possible && !is_narrowed && args.budget / SHARE >= LIMITS.0).then(|| Self {
@@ -148,6 +149,12 @@ impl CrashStage {
         Self::summary(out).is_some_and(|(_, it)| !it.findings.is_empty() || is_whole(&it))
     }
 
+    /// How long the hunt in `out` had searched when its stage ended. `None` unless the stage is complete.
+    pub(super) fn ended(out: &Path) -> Option<Duration> {
+        let (_, summary) = Self::summary(out).filter(|_| Self::is_complete(out))?;
+        Duration::try_from_secs_f64(Self::read(out)?.began_s + summary.seconds).ok()
+    }
+
     /// Decides whether to accept the stage's result, or to repeat the stage alone because parallel runs may have
     /// disturbed it. A stage that merely ran out of time is not repeated.
     pub(super) fn review(out: &Path, run: &Finished) -> Review {
@@ -163,7 +170,7 @@ impl CrashStage {
                 .doubts()
                 .iter()
                 .any(|it| it.kind != DoubtKind::OutOfTime),
-            recovery_limit: None,
+            ..Demands::default()
         };
         match run.company.review(Some(&assessment), demands) {
             Review::Accept => Review::Accept,

@@ -318,8 +318,9 @@ impl<'a> Session<'a> {
     fn new(hunt: &'a Hunt, out: &'a Path, journal: Journal<Entry>) -> Self {
         let mut known = Behaviours::default();
         (journal.entries().iter()).for_each(|entry| known.extend(&entry.observation.new));
+        let last_run = Duration::from_secs_f64(journal.entries().last().map_or(0.0, |entry| entry.elapsed_s));
         Self {
-            earlier: Duration::from_secs_f64(journal.entries().last().map_or(0.0, |entry| entry.elapsed_s)),
+            earlier: last_run.max(CrashStage::ended(out).unwrap_or_default()),
             started: Instant::now(),
             broken: 0,
             width: 1,

@@ -411,6 +411,38 @@ fn keep_going_continues_when_its_only_workload_fails_without_faults() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn crash_stage_stops_at_its_first_finding_unless_the_hunt_keeps_going() {
+    for (flags, stops) in [("--system etcd", true), ("--system etcd --keep-going", false)] {
+        let stage = hunt(flags).expect(flags).crash.expect("a stage");
+        let job = stage.job(Path::new("out"), Duration::from_secs(300), 1, None);
+        let arguments = job.expect("a job").arguments;
+        assert_eq!(
+            arguments.contains(&"--stop-on-first".to_owned()),
+            stops,
+            "{flags}"
+        );
+    }
+}
+
+#[test]
+fn resumed_hunt_counts_the_time_of_its_crash_stage() {
+    let (out, hunt) = (
+        tempfile::tempdir().expect("a folder"),
+        hunt("--system etcd").expect("valid"),
+    );
+    let (out, mut summary) = (out.path(), crate::crash::Summary::default());
+    summary.seconds = 70.0;
+    CrashStage::begin(out, Duration::from_secs(5)).expect("begun");
+    fs::create_dir(out.join("crash/latest")).expect("made");
+    let text = serde_json::to_vec(&summary).expect("JSON");
+    fs::write(out.join("crash/latest").join(crate::crash::RESULTS), text).expect("written");
+    let edition = Edition::of_runs(Vec::new(), &[]).expect("an edition");
+    let journal = Journal::open(&out.join("trials.jsonl"), &edition).expect("opened");
+    assert_eq!(Session::new(&hunt, out, journal).earlier, Duration::from_secs(75));
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn cluster_gets_a_crash_stage_on_one_node_with_few_writes_if_it_starts_slowly() {
     let limits = |flags: &str, left, width, startup: Option<u64>| {
         let (left, startup) = (Duration::from_secs(left), startup.map(Duration::from_secs));
