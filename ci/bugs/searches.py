@@ -158,7 +158,15 @@ class Search:
             self.finish(verdict, read_json(self.folder / "soak/soak.json")["tally"]["took_s"])
             shutil.rmtree(self.folder / "soak")
         else:
-            self.execute(*campaign, *(["--keep-going"] if self.subject.build else []), is_over=self.has_found_all)
+            self.hunt(campaign)
+
+    def hunt(self, words: list[str]) -> None:
+        """A hunt for one bug stops at its first finding. In another store, it continues if that is a different bug."""
+        if not self.subject.build or self.side == "affected" and len(self.rows) == 1:
+            verdict = self.execute(*words, is_over=self.has_found_all)
+            if not self.subject.build or verdict != "invalid" or self.has_found_all():
+                return
+        self.execute(*words, "--keep-going", is_over=self.has_found_all)
 
     def run(self) -> None:
         """Runs or resumes it, and reduces each scored finding whose run has candidates for its cause."""

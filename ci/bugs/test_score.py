@@ -230,6 +230,11 @@ class RealBugs(unittest.TestCase):
         self.assertEqual(code, 1, output)
         self.assertIn("| 1 of 3 | - |", output)
 
+    def test_a_hunt_for_one_bug_keeps_going_only_after_another_bug(self):
+        calls = self.run_with({"nats 1": ["non-atomic-cas"], "nats 2": ["crash"]}, "--only", "affected")[2]
+        for seed, expected in [(1, [False]), (2, [False, True]), (3, [False])]:
+            self.assertEqual(["--keep-going" in it for it in calls if f"--seed {seed} " in it], expected)
+
     def test_a_finding_after_the_budget_does_not_count(self):
         code, output, _ = self.run_with(FOUND, "--budget", "25s")
         self.assertEqual(code, 1, output)
