@@ -323,9 +323,11 @@ impl Auditor {
             if workload.tracks(request, outcome) {
                 load.update(context, request, outcome);
             }
+            // The load may not read a key on which its only write failed.
+            let is_first_write = attempt.is_new_key || attempt.may_resend;
             let read = workload
                 .read_of(request)
-                .filter(|it| attempt.is_new_key && may_have_written && !self.final_reads.contains(it));
+                .filter(|it| is_first_write && may_have_written && !self.final_reads.contains(it));
             self.final_reads.extend(read);
         }
         if function.writes && reply == Reply::Served {

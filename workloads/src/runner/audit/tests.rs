@@ -290,6 +290,20 @@ fn store_that_cannot_create_keys_after_a_fault_fails() {
 }
 
 #[test]
+fn write_that_an_audit_resends_gets_a_final_read() {
+    let habit: Habit<'_> = &|_, _, age| fail_if(age.is_some_and(|age| age < 1.0), "connection refused");
+    let mut run = Simulation::new("write-once", habit);
+    run.load_and_audit(Occasion::Baseline);
+    run.auditor.disturb();
+    run.auditor.heal(run.now);
+    run.load_and_audit(Occasion::BetweenFaults);
+    let reads = [run.load.final_reads(0), run.auditor.final_reads].concat();
+    for (key, _) in run.data.iter().filter(|(_, value)| !value.is_nil()) {
+        assert!(reads.iter().any(|read| read.key == *key), "{key}");
+    }
+}
+
+#[test]
 fn stores_that_limit_the_writes_to_a_key_pass() {
     for (workload, interval) in [("lock", 0.1), ("write-once", f64::INFINITY)] {
         let written = std::cell::RefCell::new(BTreeMap::new());
