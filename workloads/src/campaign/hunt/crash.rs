@@ -22,6 +22,8 @@ const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_sec
 const FOLDER: &str = "crash";
 /// The file in the stage's directory that records how many seconds into the hunt the stage began.
 const BEGAN: &str = "began";
+/// The file in the stage's directory that records its [share](Planned::share), in seconds.
+const ALLOWED: &str = "share";
 /// The range for the number of writes in a shortened load. Checking one crash state requires starting the system once,
 /// so the budget limits how many states can be checked. If it allows fewer starts than the upper limit, the load is
 /// shortened to one write per start, but to no fewer writes than the lower limit. A longer load would produce many more
@@ -97,6 +99,32 @@ impl Planned {
         })
     }
 
+    /// The part of the hunt's budget that the stage gets.
+    fn share(&self) -> Duration {
+        (self.budget / SHARE).min(LIMITS.1)
+    }
+
+    /// Creates an empty directory for the stage, and records in it that the stage begins `elapsed` into the hunt.
+    pub(super) fn begin(&self, out: &Path, elapsed: Duration) -> std::io::Result<()> {
+        CrashStage::discard(out);
+        let folder = out.join(FOLDER);
+        std::fs::create_dir_all(&folder)?;
+        std::fs::write(folder.join(ALLOWED), self.share().as_secs().to_string())?;
+        std::fs::write(folder.join(BEGAN), elapsed.as_secs_f64().to_string())
+    }
+
+    /// Whether the hunt in `out` still needs the stage. A complete one is repeated only if it ran out of time without a
+    /// finding, and would now get more.
+    pub(super) fn is_needed(&self, out: &Path) -> bool {
+        let is_out_of_time = CrashStage::read(out).is_some_and(|stage| {
+            let mut doubts = stage.assessment.doubts().iter();
+            stage.findings.is_empty() && doubts.any(|it| it.kind == DoubtKind::OutOfTime)
+        });
+        let allowed = std::fs::read_to_string(out.join(FOLDER).join(ALLOWED));
+        let gets_more = allowed.is_ok_and(|it| it.parse().is_ok_and(|it: u64| it < self.share().as_secs()));
+        !CrashStage::is_complete(out) || is_out_of_time && gets_more
+    }
+
     /// Whether the crash stage should start now. In a single-node hunt, it starts at once. Otherwise it waits for the
     /// ordinary runs, because it keeps a processor busy. It is then due once the startup time has been measured, and
     /// either the hunt has tried everything or at most half of the budget would be `left` after the next run.
@@ -114,7 +142,7 @@ impl Planned {
         width: usize,
         startup: Option<Duration>,
     ) -> Option<Job> {
-        let budget = ((self.budget / SHARE).min(LIMITS.1) * if width > 1 { 2 } else { 1 }).min(left / 2);
+        let budget = (self.share() * if width > 1 { 2 } else { 1 }).min(left / 2);
         let starts = startup.map_or(u32::MAX, |it| budget.div_duration_f64(it) as u32);
         let mut arguments = self.arguments.clone();
         arguments.push(format!("--budget={}s", budget.as_secs()));
@@ -131,13 +159,6 @@ impl Planned {
 }
 
 impl CrashStage {
-    /// Creates an empty directory for the stage, and records in it that the stage begins `elapsed` into the hunt.
-    pub(super) fn begin(out: &Path, elapsed: Duration) -> std::io::Result<()> {
-        Self::discard(out);
-        std::fs::create_dir_all(out.join(FOLDER))?;
-        std::fs::write(out.join(FOLDER).join(BEGAN), elapsed.as_secs_f64().to_string())
-    }
-
     /// Whether the hunt in `out` has a stage that ran to its end.
     pub(super) fn is_complete(out: &Path) -> bool {
         let is_whole = |it: &Summary| {

@@ -361,20 +361,16 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Drops the `crash` stage if an earlier invocation has completed it, or if this machine cannot simulate disks.
+    /// Drops the `crash` stage if an earlier invocation has made it unnecessary, or if this machine cannot simulate disks.
     fn plan_crash_stage(&mut self) {
-        self.crash = self
-            .hunt
-            .crash
-            .as_ref()
-            .filter(|_| !CrashStage::is_complete(self.out));
+        self.crash = self.hunt.crash.as_ref().filter(|it| it.is_needed(self.out));
         if let Some(why) = self.crash.and_then(|_| fuse_error()) {
             nemesis::say!("  a power failure at each call: skipped ({why})");
             self.crash = None;
         }
         // A killed hunt may have left an incomplete stage behind, which would count as inconclusive. Discard it if the
         // stage is optional. A single-node hunt keeps it, so that the hunt cannot pass until the stage has completed.
-        if self.crash.is_some_and(|it| !it.is_main) {
+        if self.crash.is_some_and(|it| !it.is_main) && !CrashStage::is_complete(self.out) {
             CrashStage::discard(self.out);
         }
     }
@@ -571,8 +567,11 @@ impl Session<'_> {
         let stage = self
             .crash
             .filter(|it| it.is_due(startup.is_some(), after_next, || search.has_tried_all()));
-        if let Some(job) = stage.and_then(|it| it.job(self.out, left, self.width, startup)) {
-            CrashStage::begin(self.out, self.elapsed())
+        if let Some(stage) = stage
+            && let Some(job) = stage.job(self.out, left, self.width, startup)
+        {
+            stage
+                .begin(self.out, self.elapsed())
                 .context("cannot create the folder of the crash stage")?;
             (self.crash, self.is_exploring) = (None, true);
             let stop = self.deadline().map(Stop::Deadline);

@@ -424,21 +424,40 @@ fn crash_stage_stops_at_its_first_finding_unless_the_hunt_keeps_going() {
     }
 }
 
-#[test]
-fn resumed_hunt_counts_the_time_of_its_crash_stage() {
-    let (out, hunt) = (
-        tempfile::tempdir().expect("a folder"),
-        hunt("--system etcd").expect("valid"),
-    );
-    let (out, mut summary) = (out.path(), crate::crash::Summary::default());
-    summary.seconds = 70.0;
-    CrashStage::begin(out, Duration::from_secs(5)).expect("begun");
+/// Stores a crash stage of `hunt` in `out` that began after 5 s, with `summary` as its `crash.json`.
+fn store_stage(hunt: &Hunt, out: &Path, summary: &serde_json::Value) {
+    let stage = hunt.crash.as_ref().expect("a stage");
+    stage.begin(out, Duration::from_secs(5)).expect("begun");
     fs::create_dir(out.join("crash/latest")).expect("made");
-    let text = serde_json::to_vec(&summary).expect("JSON");
-    fs::write(out.join("crash/latest").join(crate::crash::RESULTS), text).expect("written");
+    fs::write(out.join("crash/latest/crash.json"), summary.to_string()).expect("written");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn resumed_hunt_counts_the_time_of_its_crash_stage() {
+    let out = tempfile::tempdir().expect("a folder");
+    let (out, hunt) = (out.path(), hunt("--system etcd").expect("valid"));
+    store_stage(&hunt, out, &serde_json::json!({"seconds": 70}));
     let edition = Edition::of_runs(Vec::new(), &[]).expect("an edition");
     let journal = Journal::open(&out.join("trials.jsonl"), &edition).expect("opened");
     assert_eq!(Session::new(&hunt, out, journal).earlier, Duration::from_secs(75));
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn crash_stage_that_ran_out_of_time_is_repeated_with_a_larger_budget() {
+    let with_budget = |budget| hunt(&format!("--system etcd --budget {budget}")).expect("valid");
+    let late = [crate::verdict::DoubtKind::OutOfTime.because("increase --budget")];
+    for (reasons, budget, is_needed) in [(&late[..], "2m", true), (&late, "1m", false), (&[], "2m", false)] {
+        let out = tempfile::tempdir().expect("a folder");
+        store_stage(
+            &with_budget("1m"),
+            out.path(),
+            &serde_json::json!({"reasons": reasons}),
+        );
+        let stage = with_budget(budget).crash.expect("a stage");
+        assert_eq!(stage.is_needed(out.path()), is_needed, "{reasons:?}, {budget}");
+    }
 }
 
 #[test]
