@@ -21,6 +21,8 @@ from .rows import ROOT, Row, Subject
 OVERTIME_S = 600
 # How long an interrupted command may take to stop its cluster.
 STOP_S = 60
+# This file in a search's folder says that its hunt may have stopped at the first finding.
+STOPS_EARLY = "stops-early"
 VERDICTS = {0: "valid", 1: "invalid", 2: "unknown"}
 INTERRUPTED = threading.Event()
 
@@ -73,7 +75,8 @@ class Search:
         for it in hunt["findings"]:
             folder = Path(it["folder"] or self.folder)
             findings.append(Finding(it["seconds"], folder, it["workload"], it["anomaly"], ",".join(it["faults"])))
-        is_finished = hunt["finished"] and hunt["budget_s"] >= self.args.budget
+        has_stopped_early = hunt["verdict"] == "invalid" and (self.folder / STOPS_EARLY).exists()
+        is_finished = hunt["finished"] and hunt["budget_s"] >= self.args.budget and not has_stopped_early
         counts = hunt["faults"], hunt.get("scenario_tally", {})
         return Result(hunt["verdict"], is_finished, tuple(findings), f"{hunt['runs']} runs", *counts)
 
@@ -161,12 +164,16 @@ class Search:
             self.hunt(campaign)
 
     def hunt(self, words: list[str]) -> None:
-        """A hunt for one bug stops at its first finding. In another store, it continues if that is a different bug."""
-        if not self.subject.build or self.side == "affected" and len(self.rows) == 1:
-            verdict = self.execute(*words, is_over=self.has_found_all)
-            if not self.subject.build or verdict != "invalid" or self.has_found_all():
+        """A hunt in a store with published bugs keeps going, unless its first finding is the only bug that it needs."""
+        if not self.subject.build:
+            self.execute(*words, is_over=self.has_found_all)
+            return
+        if self.side == "affected" and len(self.rows) == 1:
+            (self.folder / STOPS_EARLY).touch()
+            if self.execute(*words, is_over=self.has_found_all) != "invalid" or self.has_found_all():
                 return
         self.execute(*words, "--keep-going", is_over=self.has_found_all)
+        (self.folder / STOPS_EARLY).unlink(missing_ok=True)
 
     def run(self) -> None:
         """Runs or resumes it, and reduces each scored finding whose run has candidates for its cause."""

@@ -235,6 +235,15 @@ class RealBugs(unittest.TestCase):
         for seed, expected in [(1, [False]), (2, [False, True]), (3, [False])]:
             self.assertEqual(["--keep-going" in it for it in calls if f"--seed {seed} " in it], expected)
 
+    def test_a_hunt_that_may_have_stopped_at_another_bug_is_not_finished(self):
+        def calls():
+            return self.run_with({"nats 1": ["crash"]}, "--only", "affected", "--seeds", "1")[2]
+
+        calls()
+        self.assertEqual(calls(), [])
+        (next(self.folder.glob("out/affected/*/seed-1")) / "stops-early").touch()
+        self.assertIn("--keep-going", calls()[-1])
+
     def test_a_finding_after_the_budget_does_not_count(self):
         code, output, _ = self.run_with(FOUND, "--budget", "25s")
         self.assertEqual(code, 1, output)
