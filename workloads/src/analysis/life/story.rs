@@ -63,21 +63,35 @@ impl Facts<'_> {
             let is_decisive = self.tracks.iter().any(is_unsynced_loss) && self.is_erased();
             is_decisive.then_some((
                 "too few nodes had synced it when a client was told of it",
-                "the commit rule, and whether it waits for the sync",
+                "the commit rule, and whether it waits for the sync".to_owned(),
             ))?
         } else {
             // If the store normally acknowledges before a majority has written its files, a majority may have had the
             // value in memory. Too few copies then prove something only if a majority never wrote the value.
             let is_telling =
                 self.habits.awaits_majority || !self.is_majority(first_steps(self.tracks).count());
-            let code = match (0..self.tracks.len()).any(|node| self.erasure(node, promised).is_some()) {
-                true => "the commit rule, and at the responses to writes whose entries were dropped",
-                false => "the commit rule",
-            };
+            let was_dropped = (0..self.tracks.len()).any(|node| self.erasure(node, promised).is_some());
+            let code = self.code_behind_early_promise(promised, was_dropped);
             (is_telling && !self.may_be_hidden(promised) && !self.had_majority(promised))
                 .then_some(("too few nodes had a copy when a client was told of it", code))?
         };
-        Some((Story::TooFewCopies, fact, code.to_owned()))
+        Some((Story::TooFewCopies, fact, code))
+    }
+
+    /// Names the code that may have told a client of a value at `promised`, before a majority had a copy.
+    ///
+    /// After a change of leader, the commit rule may be correct. The old leader may have mistaken an entry of the new
+    /// one for its own, for example because both led the same term.
+    fn code_behind_early_promise(&self, promised: Nanos, was_dropped: bool) -> String {
+        let has_new_leader = self.has_new_leader_before(promised);
+        let mut code = "the commit rule".to_owned();
+        if was_dropped || has_new_leader {
+            code += ", and at the responses to writes whose entries were dropped";
+        }
+        if has_new_leader {
+            code += "; or at elections and truncation, because the leader had changed";
+        }
+        code
     }
 
     /// Handles a miss by a successful cas, which is also a write. If the cas was acknowledged before a majority had its
@@ -93,7 +107,8 @@ impl Facts<'_> {
             && !self.is_majority(copies);
         let fact =
             "the cas that missed it was acknowledged when too few nodes had a copy of the cas's new value";
-        is_fact.then(|| (Story::TooFewCopies, fact, "the commit rule".to_owned()))
+        let code = self.code_behind_early_promise(end(cas), false);
+        is_fact.then_some((Story::TooFewCopies, fact, code))
     }
 
     fn reader_had_copy(&self) -> Option<(Story, &'static str, String)> {
@@ -125,7 +140,7 @@ impl Facts<'_> {
             .filter(|(is_fault, _)| losses().any(|it| it.event.is_fault == *is_fault));
         // If the leader changed before the write was acknowledged or first read, suspect the commit rule too: copies on
         // a majority do not make an entry of an earlier term safe (figure 8 of the Raft paper).
-        let is_inherited = (self.new_leaders.iter()).any(|(at, _)| *at < end(self.subject.promise));
+        let is_inherited = self.has_new_leader_before(end(self.subject.promise));
         let commit_rule = is_inherited.then_some("the commit rule for an earlier leader's entries");
         let fact = match self.is_majority(self.keepers(self.read_end())) {
             true => "a majority had copies, and that of the node that was read was then erased",
@@ -216,6 +231,10 @@ impl Facts<'_> {
         let steps = self.tracks.iter().flat_map(|track| &track.0);
         let mut earlier = steps.filter(|it| it.at < limit);
         self.has_majorities() && earlier.any(|it| self.is_majority(holders(self.tracks, it.at)))
+    }
+
+    fn has_new_leader_before(&self, limit: Nanos) -> bool {
+        self.new_leaders.iter().any(|(at, _)| *at < limit)
     }
 
     fn has_majorities(&self) -> bool {

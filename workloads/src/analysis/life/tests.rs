@@ -161,6 +161,30 @@ fn cas_that_missed_the_write_is_blamed_if_it_was_acknowledged_too_early() {
 }
 
 #[test]
+fn early_acknowledgement_after_a_change_of_leader_also_points_to_elections() {
+    for (elected_at, is_named) in [(1000, true), (1200, false)] {
+        let mut cluster = Cluster::new();
+        cluster.run.role(0, "n2", "follower", 1);
+        cluster.run.role(elected_at, "n2", "leader", 2);
+        let life = cluster.store(1000, &[0], LOG, VALUE).life();
+        assert_eq!(life.story, Some(TooFewCopies));
+        assert_eq!(life.sentence.contains("elections"), is_named, "{life:?}");
+    }
+}
+
+#[test]
+fn early_cas_after_a_change_of_leader_also_points_to_the_responses() {
+    let mut cluster = Cluster::new();
+    cluster.run.role(0, "n2", "follower", 1);
+    cluster.run.role(1200, "n2", "leader", 2);
+    cluster.run.write(1500, "n3", "cas", "k", json!([null, LATER]));
+    cluster.store(1000, &EVERY_NODE, LOG, VALUE);
+    let life = cluster.store(1500, &[2], LOG, LATER).life();
+    assert_eq!(life.story, Some(TooFewCopies));
+    assert!(life.sentence.contains("whose entries were dropped"), "{life:?}");
+}
+
+#[test]
 fn late_copies_are_no_evidence_in_a_store_that_always_writes_late() {
     let mut cluster = Cluster::new();
     cluster.events.iter_mut().for_each(|it| it.at_ns += 5 * MS as u64);
