@@ -128,25 +128,20 @@ fn a_damaged_snapshot_is_not_handed_on() {
 /// A node with a damaged directory prints one clear line and exits with 254.
 #[test]
 fn a_damaged_directory_is_refused() {
-    let mut cluster = Cluster::started(1, &["--snapshot-every", "20", "--log-keep", "0"]);
+    // The test requests the only snapshot, so that the files do not depend on timing.
+    let mut cluster = Cluster::started(1, &["--snapshot-every", "0", "--log-keep", "0"]);
     for n in 0..100 {
         assert_eq!(cluster.get(1, &format!("/set?key=k{n}&value={n}")).status, 200);
     }
-    let snapshots = cluster.data(1).join("snapshots");
-    let list = || {
-        let mut files = kvnode::env::fs::list(&snapshots).unwrap();
-        files.retain(|path| path.extension().unwrap() == "kv");
-        files.sort();
-        files
-    };
-    crate::harness::eventually("a snapshot", || list().pop());
+    assert_eq!(cluster.ask(1, "POST", "/cluster/snapshot", b"").status, 200);
+    let log_directory = cluster.data(1).join("log");
+    crate::harness::eventually("the log is purged", || {
+        let log = kvnode::raft::wal::inspect(&kvnode::env::fs::RealDisk, &log_directory);
+        log.ok()?.kept.purged
+    });
     cluster.kill(1);
-    // The node may have written another snapshot just before the kill. It reads only the newest.
-    let mut older = list();
-    let snapshot = older.pop().unwrap();
-    for file in older {
-        kvnode::env::fs::remove(&file).unwrap();
-    }
+    let snapshots = kvnode::raft::snapshot::SnapshotDir::look(&cluster.data(1).join("snapshots"));
+    let snapshot = snapshots.newest().unwrap().unwrap().1.path;
     let whole = kvnode::env::fs::read_if_there(&snapshot).unwrap().unwrap();
     for (name, damage) in [
         (
@@ -188,9 +183,7 @@ fn a_damaged_directory_is_refused() {
         assert!(line.contains("snapshots has no snapshot up to entry "), "{line}");
     }
     kvnode::env::fs::write_durably(&snapshot, &whole).unwrap();
-    // The next step damages the log, which the snapshot may have emptied. Restart the node without the flags that make
-    // it take snapshots, and write more entries.
-    cluster.set_flags(Vec::new());
+    // The next step damages the log, which the snapshot has emptied, so write more entries.
     cluster.start(1);
     cluster.leader();
     assert_eq!(cluster.get(1, "/status").json()["keys"], 100);
@@ -199,11 +192,10 @@ fn a_damaged_directory_is_refused() {
     }
 
     cluster.kill(1);
-    let log = kvnode::env::fs::list(&cluster.data(1).join("log"))
-        .unwrap()
-        .remove(0);
+    let log = kvnode::env::fs::list(&log_directory).unwrap().pop().unwrap();
     let mut bytes = kvnode::env::fs::read_if_there(&log).unwrap().unwrap();
-    let middle = bytes.len() / 2;
+    // The file ends with preallocated zeros. Damage there is a torn write, which the node survives.
+    let middle = bytes.iter().rposition(|byte| *byte != 0).unwrap() / 2;
     // Damage more bytes than a seal has, because the loss of a seal alone is harmless.
     bytes[middle..middle + 40].iter_mut().for_each(|byte| *byte ^= 1);
     kvnode::env::fs::write_durably(&log, &bytes).unwrap();
@@ -217,7 +209,7 @@ fn a_damaged_directory_is_refused() {
     );
     // A missing log, as with an unmounted disk, is not a fresh start either.
     cluster.kill(1);
-    for file in kvnode::env::fs::list(&cluster.data(1).join("log")).unwrap() {
+    for file in kvnode::env::fs::list(&log_directory).unwrap() {
         kvnode::env::fs::remove(&file).unwrap();
     }
     cluster.start(1);
