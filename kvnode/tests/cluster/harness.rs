@@ -320,10 +320,12 @@ impl Cluster {
 
     /// Waits for a node to exit by itself, and returns its exit code.
     pub(crate) fn ended(&mut self, node: usize) -> i32 {
-        let mut child = self.nodes[node - 1].child.take().expect("the node was started");
+        // The cluster keeps the child during the wait, so that it kills the node if the wait fails.
+        let child = self.nodes[node - 1].child.as_mut().expect("the node was started");
         let status = eventually("the node ends by itself", || {
             child.try_wait().expect("its status")
         });
+        self.nodes[node - 1].child = None;
         status.code().expect("it was not killed")
     }
 
