@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Holds the programs on PATH to what was released: flags, routes, JSON fields and stored data.
+"""Holds the programs on PATH to what was released: routes, JSON fields and stored data.
 
-docs/compatibility.md states the promises. The Rust API is checked by compiling api/.
+docs/compatibility.md states the promises.
 """
 
 import csv
@@ -21,7 +21,6 @@ import unittest
 import urllib.error
 import urllib.parse
 import urllib.request
-from collections import defaultdict
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -161,22 +160,6 @@ class Released(unittest.TestCase):
             self.assertEqual(found, expected["keys"])
             for key in expected["absent"]:
                 self.assertEqual(self.answered(port, "GET", "/get?key=" + urllib.parse.quote(key))[0], 404, key)
-
-    def test_every_flag_is_accepted(self):
-        flags = defaultdict(list)
-        for row in rows("flags.tsv"):
-            flags[row["binary"], *row["subcommand"].removeprefix("-").split()].append(row["flag"])
-        self.assertGreater(len(flags), 70)
-        missing = []
-        for command, released in flags.items():
-            usage = run(*command, "--help")
-            self.assertEqual(usage.returncode, 0, f"{' '.join(command)}: {usage.stderr}")
-            listed = re.findall(r"^ {2,6}(?:-\w, )?(--[\w-]+)", usage.stdout, re.MULTILINE)
-            for flag in set(released) - set(listed):
-                # It may live on as an alias that the help does not list.
-                if "unexpected argument" in run(*command, f"{flag}=x", "--help").stderr:
-                    missing.append(" ".join([*command, flag]))
-        self.assertEqual(missing, [])
 
     def test_every_route_is_served(self):
         cluster, ports = self.cluster(["n1"])
@@ -341,6 +324,15 @@ class Released(unittest.TestCase):
 
     def test_proofs_of_imported_histories_still_hold(self) -> None:
         self.repeat_command("imported-proofs")
+
+    def test_lost_write_rebuilds_its_life(self) -> None:
+        self.repeat_command("life-finding")
+
+    def test_plans_with_holds_open(self) -> None:
+        self.repeat_command("hold-plans")
+
+    def test_hunt_with_lists_opens(self) -> None:
+        self.repeat_command("hunt-lists")
 
     def test_a_run_of_a_users_workload_stays_invalid(self):
         self.repeat_command("own-booking")

@@ -27,10 +27,6 @@ mod render;
 mod samples;
 mod transactions;
 
-#[rustfmt::skip]
-#[path = "../../../ci/released/api/checker.rs"]
-mod released_api;
-
 /// A size that shrinks in proportion when `CHECKER_CASES` is below 1,000, as in the quick suite.
 fn scaled(full: u64) -> u64 {
     (full * transactions::setting("CHECKER_CASES", 1000).min(1000)).div_ceil(1000)

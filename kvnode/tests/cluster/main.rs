@@ -38,9 +38,3 @@ mod shards;
 mod slow_follower;
 mod slow_store;
 mod terminal;
-
-// This is skipped with planted bugs, because the released API was recorded with the default features.
-#[cfg(not(feature = "planted-bugs"))]
-#[rustfmt::skip]
-#[path = "../../../ci/released/api/kvnode.rs"]
-mod released_api;

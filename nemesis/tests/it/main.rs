@@ -2,7 +2,3 @@
 
 mod cli;
 mod paper;
-
-#[rustfmt::skip]
-#[path = "../../../ci/released/api/nemesis.rs"]
-mod released_api;

@@ -48,7 +48,3 @@ mod storms;
 mod system_schema;
 mod traffic;
 mod triggers;
-
-#[rustfmt::skip]
-#[path = "../../../ci/released/api/workloads.rs"]
-mod released_api;

@@ -1,7 +1,0 @@
-module claim
-
-go 1.19
-
-require ordeal v0.0.0
-
-replace ordeal => ../../../clients/go/ordeal
