@@ -108,20 +108,26 @@ mod sort;
 pub mod transactions;
 mod verdict;
 
+pub use broker::log::RETENTION;
 pub use check::{Warning, check, check_key_first, check_model, durable, warnings};
 pub use compat::*;
+pub use convergence::check_convergence;
 pub use explain::timeline;
 pub use measure::{
     Audit, Duplicate, Element, Quantiles, SetFull, Stale, StaleBound, StaleLimits, StaleRead, comments,
     pn_counter, set_full, stale_bound, stats, subkeys, unique_ids,
 };
 pub use minimize::minimize;
+pub use model::eventual::Eventual;
 pub use model::infer::{CheckError, model_of};
+pub use model::scan::{DELETE_RESULTS, SCANS, is_continuation};
 pub use monitor::{Monitor, Status};
 pub use proof::{ClaimError, Fault, Proof, ProofError, verify};
 pub use read::{ReadOptions, Renames, Tuples};
 pub use search::report_progress;
 pub use sequential::sequential;
+pub use transactions::visibility::check_visibility;
+pub use verdict::Visibility;
 pub use verdict::{
     Analysis, Anomaly, Asked, CasFail, CheckOptions, CoreOperation, Counterexample, CycleEdge, Explain,
     Limit, Linearization, ModelName, Prefix, Stand, Validity, Verdict, Violations, Witness,

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use super::internal::{Violation, counted};
 use super::process::{Request, field};
+use super::violation::{Violation, counted};
 use super::{Offer, Program, ProgramError};
 use crate::explain::{own_terms, reported};
 use crate::history::{Exact, History, NEVER, Nanos, OpId, Operation, Outcome, ProcessId, Value};

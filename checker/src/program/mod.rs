@@ -6,11 +6,10 @@
 mod check;
 mod error;
 mod generate;
-#[doc(hidden)]
-pub mod internal;
 mod invariants;
 mod model;
 mod process;
+mod violation;
 
 use std::fmt;
 use std::process::Command;
@@ -23,6 +22,7 @@ use process::{Process, Request};
 
 pub use error::ProgramError;
 pub use generate::Generated;
+pub use violation::{Violation, message, rejection, violations};
 
 /// The version of the protocol.
 const VERSION: u64 = 1;

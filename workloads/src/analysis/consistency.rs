@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, anyhow, bail};
 use checker::broker::QueuePromise;
 use checker::history::{Header, History};
-use checker::internal::{Eventual, Visibility, check_convergence, check_visibility};
 use checker::transactions::{AnomalyKind, ConsistencyModel};
 use checker::{Analysis, CheckOptions, ModelName};
+use checker::{Eventual, Visibility, check_convergence, check_visibility};
 
 use super::Conduct;
 use crate::system::ProgramCommand;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
 use checker::history::{Event, History, Nanos, Operation, Outcome, Value};
-use checker::program::internal::{Violation, message, rejection, violations};
+use checker::program::{Violation, message, rejection, violations};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 use nemesis::internal::Record;
 

@@ -420,7 +420,7 @@ fn own_words(found: &Counterexample) -> Option<String> {
     if found.anomaly == Anomaly::Invariant {
         return Some(found.sentence.clone());
     }
-    let (operation, reason) = checker::program::internal::rejection(found)?;
+    let (operation, reason) = checker::program::rejection(found)?;
     Some(format!("{reason}, so {operation} is impossible"))
 }
 

@@ -24,7 +24,7 @@ pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
         (_, "scan")
             if header
                 .other
-                .get(checker::internal::SCANS)
+                .get(checker::SCANS)
                 .is_some_and(|it| *it == "per-key") =>
         {
             "linearizable key by key".to_owned()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use checker::CheckOptions;
 use checker::history::{History, Nanos, Value};
-use checker::internal::{Eventual, check_convergence};
+use checker::{Eventual, check_convergence};
 use tokio::sync::watch;
 
 use super::workers::Workers;

@@ -55,11 +55,8 @@ impl Run<'_> {
                 .insert(notation::READS.to_owned(), own.reads.to_vec().into());
         }
         if config.workload.needs("scan") {
-            (header.other).insert(
-                checker::internal::SCANS.to_owned(),
-                serde_json::json!(config.system.scans),
-            );
-            (header.other).insert(checker::internal::DELETE_RESULTS.to_owned(), true.into());
+            (header.other).insert(checker::SCANS.to_owned(), serde_json::json!(config.system.scans));
+            (header.other).insert(checker::DELETE_RESULTS.to_owned(), true.into());
         }
         if config.workload == AnyWorkload::Exercise {
             (header.other).insert(notation::READS.to_owned(), vec![crate::exercise::DUMP].into());
@@ -75,7 +72,7 @@ impl Run<'_> {
             (header.other).insert(analyze::DIFFERENT_ADDRESSES.to_owned(), true.into());
         }
         if config.system.retention {
-            (header.other).insert(checker::internal::RETENTION.to_owned(), true.into());
+            (header.other).insert(checker::RETENTION.to_owned(), true.into());
         }
         if config.system.revisions != Revisions::default() {
             let scope = serde_json::to_value(config.system.revisions).expect("a name");

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use checker::history::Value;
-use checker::internal::is_continuation;
+use checker::is_continuation;
 use hyper::header::HeaderMap;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use checker::history::{EventKind, History, Nanos, Operation, Outcome, Process, ProcessId, Value};
 use checker::program::Program;
-use checker::program::internal::{Violation, violations};
+use checker::program::{Violation, violations};
 
 use super::edited::{Op, history_of, ops_of};
 use super::settling::unordered;

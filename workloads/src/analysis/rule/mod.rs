@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::Result;
 use checker::history::{EventKind, History, Outcome};
 use checker::program::Program;
-use checker::program::internal::{Violation, violations};
+use checker::program::{Violation, violations};
 use checker::{Analysis, Anomaly, Limit, Verdict};
 
 use crate::system::ProgramCommand;

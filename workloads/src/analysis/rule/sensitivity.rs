@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use checker::history::{EventKind, History, Value};
-use checker::program::internal::violations;
+use checker::program::violations;
 use checker::program::{Offer, Program, ProgramError};
 use checker::{CheckOptions, Explain, Verdict};
 

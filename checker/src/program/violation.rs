@@ -1,4 +1,4 @@
-//! Items for Ordeal's own programs. They may change in any release.
+//! Violations of the invariants of a program, and the words that it gave for them.
 
 use super::{Program, ProgramError};
 use crate::history::{History, OpId};
