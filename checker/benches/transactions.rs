@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use checker::history::History;
 use checker::transactions::{
-    Store, TransactionAnalysis, TransactionOptions, TransactionSimulation, Workload, list_append, rw_register,
+    Store, TransactionAnalysis, TransactionOptions, TransactionSimulation, Workload, list_append,
 };
 
 /// A size is checked repeatedly until its runs add up to this long.
@@ -19,7 +19,9 @@ fn check_workload(history: &History, workload: Workload) -> TransactionAnalysis 
     let options = TransactionOptions::default();
     match workload {
         Workload::ListAppend => list_append(history, &options),
-        Workload::RwRegister => rw_register(history, &options),
+        Workload::RwRegister => {
+            checker::transactions::check(history, checker::ModelName::RwRegister, &options)
+        }
     }
     .expect("simulations are transactions")
 }

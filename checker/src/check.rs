@@ -21,7 +21,7 @@ use crate::model::{
 use crate::search::{Budget, Compile, Exhausted, Finding, Room, search_one};
 use crate::transactions;
 use crate::verdict::{
-    Analysis, Asked, CheckOptions, Limit, Linearization, ModelName, Stand, Verdict, Violations, Witness,
+    Analysis, CheckOptions, Limit, Linearization, ModelName, Stand, Verdict, Violations, Witness,
 };
 
 pub use durable::durable;
@@ -171,17 +171,11 @@ impl Question<'_> {
             }
         };
         Ok(Analysis {
-            verdict: outcome.verdict,
-            question: Asked::Linearizable,
-            consistency_models: Vec::new(),
-            model: domain.name().to_owned(),
             init: domain.init_value(),
-            init_guessed: false,
-            operations: history.len(),
             subhistories: subhistories.len(),
-            streamed: false,
             illegal_keys: outcome.illegal_keys,
             elapsed: budget.elapsed(),
+            ..Analysis::new(outcome.verdict, domain.name(), history.len())
         })
     }
 }

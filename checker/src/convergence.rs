@@ -14,12 +14,10 @@ use crate::verdict::{
 /// The result of a check of eventual consistency.
 #[derive(Debug)]
 pub struct Convergence {
-    /// The verdict. Its witness has, for each key, the last read of each replica.
+    /// The verdict. Its witness has, for each key, the last read of each replica. Its note says how long they took.
     pub analysis: Analysis,
     /// The keys that further reads may yet show to have converged.
     pub pending: BTreeSet<Value>,
-    /// For a valid verdict, how long the replicas took.
-    pub note: Option<String>,
     /// Whether at least one key was written and then read at two different replicas, so that they could be compared.
     pub has_compared: bool,
 }
@@ -75,13 +73,13 @@ pub fn check_convergence(
         init: state.init.clone(),
         init_guessed: choose_init(history, options, state.model).guessed,
         subhistories: state.keys.len(),
+        notes: Vec::from_iter(note),
         elapsed: started.elapsed(),
         ..Analysis::of_invariants(history, state.model, verdict)
     };
     Ok(Convergence {
         analysis,
         pending,
-        note,
         has_compared: timing.replicas > 1,
     })
 }

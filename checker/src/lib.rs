@@ -32,42 +32,11 @@
 //! A custom model is an initial state and a step function:
 //!
 //! ```
-//! use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
-//! use checker::model::{Invocation, Model, Observed};
-//! use checker::{CheckOptions, Verdict, check_model};
-//!
-//! /// Remembers the largest number written.
-//! struct Maximum;
-//!
-//! impl Model for Maximum {
-//!     type State = i64;
-//!
-//!     fn init(&self) -> i64 {
-//!         0
-//!     }
-//!
-//!     fn step(&self, largest: &i64, operation: &Invocation) -> Option<i64> {
-//!         match (&*operation.f, &operation.result) {
-//!             ("write", _) => Some(*largest.max(&operation.input.as_int()?)),
-//!             ("read", Observed::Ok(answer, _)) => (answer.as_int() == Some(*largest)).then_some(*largest),
-//!             _ => Some(*largest),
-//!         }
-//!     }
-//! }
-//!
-//! let event = |index, kind, f: &'static str, value| {
-//!     Event::new(index, Nanos(index), ProcessId(0), kind, f, Value::Int(value))
-//! };
-//! let history = History::from_events(Header::default(), vec![
-//!     event(0, EventKind::Invoke, "write", 7),
-//!     event(1, EventKind::Ok, "write", 7),
-//!     event(2, EventKind::Invoke, "read", 0),
-//!     event(3, EventKind::Ok, "read", 3),
-//! ])?;
-//! let verdict = check_model(&history, Maximum, &CheckOptions::default())?.verdict;
-//! assert!(matches!(verdict, Verdict::Illegal(_)));
-//! # Ok::<(), Box<dyn std::error::Error>>(())
+#![doc = include_str!("../examples/own_model.rs")]
 //! ```
+//!
+//! `docs/reference/checker.md` lists the names that stay the same between releases. The others are for Ordeal's own
+//! programs, and may change.
 //!
 //! Guarantees:
 //! - A [`history::History`] is always paired and validated.
@@ -82,15 +51,12 @@
 
 pub mod broker;
 mod check;
-mod compat;
 mod convergence;
 pub mod convert;
 pub mod cut;
 mod explain;
 pub mod generate;
 pub mod history;
-#[doc(hidden)]
-pub mod internal;
 mod measure;
 mod minimize;
 pub mod model;
@@ -110,8 +76,7 @@ mod verdict;
 
 pub use broker::log::RETENTION;
 pub use check::{Warning, check, check_key_first, check_model, durable, warnings};
-pub use compat::*;
-pub use convergence::check_convergence;
+pub use convergence::{Convergence, check_convergence};
 pub use explain::timeline;
 pub use measure::{
     Audit, Duplicate, Element, Quantiles, SetFull, Stale, StaleBound, StaleLimits, StaleRead, comments,
@@ -121,14 +86,14 @@ pub use minimize::minimize;
 pub use model::eventual::Eventual;
 pub use model::infer::{CheckError, model_of};
 pub use model::scan::{DELETE_RESULTS, SCANS, is_continuation};
+pub use model::shapes::refuse_other_shapes;
 pub use monitor::{Monitor, Status};
-pub use proof::{ClaimError, Fault, Proof, ProofError, verify};
-pub use read::{ReadOptions, Renames, Tuples};
+pub use proof::{ClaimError, Fault, Proof, ProofError, Required, verify};
+pub use read::{ReadOptions, Renames, Tuples, open_input};
 pub use search::report_progress;
 pub use sequential::sequential;
 pub use transactions::visibility::check_visibility;
-pub use verdict::Visibility;
 pub use verdict::{
     Analysis, Anomaly, Asked, CasFail, CheckOptions, CoreOperation, Counterexample, CycleEdge, Explain,
-    Limit, Linearization, ModelName, Prefix, Stand, Validity, Verdict, Violations, Witness,
+    Limit, Linearization, ModelName, Prefix, Stand, Validity, Verdict, Violations, Visibility, Witness,
 };

@@ -289,7 +289,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
     }
     let analysis = check(history, &options).expect("the history is valid");
     let results = serde_json::to_string(&analysis).expect("JSON");
-    let proof = verify(&results, history, &options).expect("results of this history");
+    let proof = verify(&results, history, &options, crate::Required::Any).expect("results of this history");
     assert!(
         matches!(proof, Proof::Holds { .. }),
         "{context}: {proof:?}, {results}"

@@ -7,7 +7,14 @@ use checker::{CheckOptions, ModelName, Monitor, ReadOptions, Tuples};
 /// For any format: reading never panics, an error is one line with a location, and a history round-trips.
 pub fn whole(bytes: &[u8]) {
     for tuples in [Tuples::Values, Tuples::Independent] {
-        match History::read(bytes, Some("h".to_owned()), &ReadOptions { tuples }) {
+        match History::read(
+            bytes,
+            Some("h".to_owned()),
+            &ReadOptions {
+                tuples,
+                ..ReadOptions::default()
+            },
+        ) {
             Err(error) => one_line(&error.to_string()),
             Ok(history) => again(&history),
         }
@@ -22,7 +29,7 @@ pub fn jsonl(bytes: &[u8]) {
         time_limit: Some(std::time::Duration::from_millis(200)),
         ..CheckOptions::default()
     };
-    let streamed = Monitor::stream_from(bytes, Some("h".to_owned()), &options);
+    let streamed = Monitor::stream(bytes, Some("h".to_owned()), |_| Ok(options));
     let read = History::read(bytes, Some("h".to_owned()), &ReadOptions::default());
     match (read, streamed) {
         (_, Err(error)) => one_line(&error.to_string()),

@@ -26,9 +26,9 @@ pub struct BrokerAnalysis {
     pub messages: BTreeMap<&'static str, usize>,
     /// Every anomaly that occurred, whether or not it is forbidden.
     pub findings: Vec<Finding>,
-    /// What a valid verdict does not show.
+    /// [`Analysis::notes`], for the JSON output.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) notes: Vec<String>,
+    pub(super) notes: Vec<String>,
 }
 
 /// The cases of one anomaly.
@@ -150,10 +150,12 @@ impl<'h> Findings<'h> {
         };
         let names = ["attempted", "confirmed", "delivered", "recovered"];
         let is_valid = matches!(verdict, Verdict::Linearizable(_));
+        let notes = if is_valid { self.notes } else { Vec::new() };
         BrokerAnalysis {
-            notes: if is_valid { self.notes } else { Vec::new() },
+            notes: notes.clone(),
             analysis: Analysis {
                 subhistories: keys,
+                notes,
                 ..Analysis::of_invariants(self.history, model, verdict)
             },
             promise: None,

@@ -24,7 +24,7 @@ pub(crate) fn explain_findings(file: &Path, result: &BrokerAnalysis) {
         "{name}: {}messages: {counts}",
         promise.unwrap_or_default()
     ));
-    for note in checker::internal::broker_notes(result) {
+    for note in &result.analysis.notes {
         inform(format_args!("{name}: {note}"));
     }
     let findings = result.findings.iter().map(|finding| {

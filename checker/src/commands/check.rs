@@ -6,16 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use checker::broker::{self, BrokerAnalysis};
-use checker::history::{Header, History, HistoryError, Value};
-use checker::internal::{
-    Outline, broker_notes, check_convergence, check_visibility, consistency_note, lacks_sessions,
-    refuse_other_shapes, transactions_note,
-};
+use checker::history::{Header, History, HistoryError, Outline, Value};
 use checker::transactions::ConsistencyModel;
 use checker::{
     Analysis, Audit, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
-    Validity, Verdict, Violations, Warning, check, comments, durable, model_of, pn_counter, set_full,
-    stale_bound, subkeys, unique_ids, warnings,
+    Validity, Verdict, Violations, Warning, check, check_convergence, check_visibility, comments, model_of,
+    pn_counter, refuse_other_shapes, set_full, stale_bound, subkeys, unique_ids, warnings,
 };
 use clap::Args;
 use serde::Serialize;
@@ -43,7 +39,10 @@ fn with_sessions(
         strict.transactions.consistency_models = vec![ConsistencyModel::StrictSerializable];
         check(history, &strict).is_ok_and(|it| matches!(it.verdict, Verdict::Linearizable(_)))
     };
-    match lacks_sessions(history).filter(|_| checked.valid() == Validity::True && !is_linearizable()) {
+    match history
+        .lacks_sessions()
+        .filter(|_| checked.valid() == Validity::True && !is_linearizable())
+    {
         Some(why) => Err(about(
             history,
             format!(
@@ -247,7 +246,7 @@ impl Check {
         if self.stream {
             return self.check_stream(files[0], options);
         }
-        let history = match self.reading.open_within(files, options.memory_limit) {
+        let history = match self.reading.open(files, options.memory_limit) {
             Ok(history) => self.assumptions.apply(history, self.program.are_given())?,
             Err(unread) => {
                 return unread
@@ -347,7 +346,8 @@ impl Check {
 
     fn check_stream(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
         self.assumptions.rules.model.map(Choice::online).transpose()?;
-        let analysis = Monitor::stream_with(file, |header| {
+        let (from, name) = checker::open_input(file).map_err(|error| error.to_string())?;
+        let analysis = Monitor::stream(from, Some(name), |header| {
             let mut options = options.clone();
             if let Some(model) = options.model.or_else(|| header.model.as_deref()?.parse().ok()) {
                 let asked = self.transactions.asked_or_recorded(model, header);
@@ -452,68 +452,41 @@ impl Check {
         let asked = self.forbidden.asked(&self.transactions, model, header);
         let asked = asked.map_err(|problem| about(history, problem))?;
         let uses_sessions = asked.uses_sessions();
+        let options = &mut options.clone();
+        asked.fill(options);
         let checked = match asked {
+            Asked::Sequential | Asked::Eventual(_) | Asked::Visibility(..) if self.all => {
+                let problem =
+                    "--all cannot be used with this consistency model, which checks all keys together";
+                return Err(about(history, problem));
+            }
             Asked::Linearizable if model.is_broker() => {
                 broker::check(history, options).map(CheckResult::Broker)
             }
-            Asked::Durable => durable(history, options).map(CheckResult::Operations),
-            Asked::Linearizable => check(history, options).map(CheckResult::Operations),
-            Asked::Sequential if self.all => {
-                return Err(about(
-                    history,
-                    "--all cannot be used with -c sequential, which checks all keys together",
-                ));
-            }
-            Asked::Sequential => in_order(history, options).map(CheckResult::Operations),
-            Asked::Eventual(_) if self.all => {
-                return Err(about(history, "--all cannot be used with -c eventual; remove it"));
-            }
-            Asked::Eventual(promise) => {
-                check_convergence(history, options, promise).map(|found| CheckResult::Visibility {
+            Asked::Eventual(promise) => check_convergence(history, options, promise).map(|mut found| {
+                let converged = found.analysis.notes.pop();
+                CheckResult::Visibility {
                     analysis: found.analysis,
                     consistency_models: vec![promise.to_string()],
-                    notes: Vec::from_iter(found.note.clone().filter(|_| !found.has_compared)),
-                    converged: found.note,
+                    notes: Vec::from_iter(converged.clone().filter(|_| !found.has_compared)),
+                    converged,
+                }
+            }),
+            Asked::Visibility(rules, _) => {
+                check_visibility(history, options, &rules).map(|(analysis, notes)| CheckResult::Visibility {
+                    analysis,
+                    consistency_models: rules.iter().map(|rule| rule.as_str().to_owned()).collect(),
+                    notes,
+                    converged: None,
                 })
             }
-            Asked::Visibility(rules, _) if self.all => {
-                return Err(about(
-                    history,
-                    format!("--all cannot be used with -c {}; remove it", rules[0].as_str()),
-                ));
-            }
-            Asked::Visibility(consistency_models, transactions) => {
-                let options = CheckOptions {
-                    transactions,
-                    ..options.clone()
-                };
-                check_visibility(history, &options, &consistency_models).map(|(analysis, notes)| {
-                    CheckResult::Visibility {
-                        analysis,
-                        consistency_models: consistency_models
-                            .iter()
-                            .map(|rule| rule.as_str().to_owned())
-                            .collect(),
-                        notes,
-                        converged: None,
-                    }
-                })
-            }
-            Asked::Transactions(transactions) if model == ModelName::Scan => {
-                let options = CheckOptions {
-                    transactions,
-                    ..options.clone()
-                };
-                check(history, &options).map(CheckResult::Operations)
-            }
-            Asked::Transactions(mut wanted) => {
-                wanted.registers.init = options.init.clone();
-                wanted.time_limit = options.time_limit;
-                wanted.memory_limit = options.memory_limit;
+            Asked::Transactions(_) if model != ModelName::Scan => {
+                options.transactions.anomalies = self.forbidden.kinds();
                 let analysis =
-                    checker::transactions::check_anomalies(history, model, &wanted, &self.forbidden.kinds());
+                    checker::transactions::check(history, model, &options.transactions_of(history));
                 analysis.map(CheckResult::Transactions).map_err(CheckError::from)
             }
+            other => other.check(history, options).map(CheckResult::Operations),
         };
         match checked.map_err(|error| error.to_string())? {
             checked if uses_sessions => with_sessions(history, options, checked),
@@ -572,7 +545,7 @@ fn explain_analysis(file: &Path, analysis: &Analysis) {
         ));
     }
     explain_verdict(file, &analysis.verdict);
-    if let Some(note) = consistency_note(analysis) {
+    for note in &analysis.notes {
         inform(format_args!("{}: {note}", file.display()));
     }
     if !analysis.illegal_keys.is_empty() {
@@ -698,10 +671,10 @@ impl CheckResult {
     /// What a valid verdict does not show.
     fn limits(&self) -> Vec<String> {
         match self {
-            CheckResult::Operations(found) => Vec::from_iter(consistency_note(found)),
-            CheckResult::Transactions(found) => Vec::from_iter(transactions_note(found)),
+            CheckResult::Operations(found) => found.notes.clone(),
+            CheckResult::Transactions(found) => Vec::from_iter(found.partial_note()),
             CheckResult::Visibility { notes, .. } => notes.clone(),
-            CheckResult::Broker(found) => broker_notes(found).to_vec(),
+            CheckResult::Broker(found) => found.analysis.notes.clone(),
             _ => Vec::new(),
         }
     }

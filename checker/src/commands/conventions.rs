@@ -3,7 +3,6 @@
 use std::str::FromStr;
 
 use checker::history::{Form, History, Operation, Value};
-use checker::internal::dialect;
 use checker::{CheckOptions, ModelName, model_of};
 use clap::{Args, ValueEnum};
 
@@ -112,7 +111,7 @@ impl Conventions {
         if let Some(size) = self.group_size {
             refuse_other_groups(&history, options, size)?;
         }
-        let imported = dialect(&history) != Form::Ordeal && history.header().model.is_none();
+        let imported = history.dialect() != Form::Ordeal && history.header().model.is_none();
         if !imported && !self.ignore_nil_reads && self.written_value.is_none() {
             return Ok(history);
         }

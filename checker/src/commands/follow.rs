@@ -78,7 +78,7 @@ impl Follow {
         );
         if !self.quiet {
             explain_verdict(file, verdict);
-            if let Some(note) = checker::internal::consistency_note(&analysis) {
+            for note in &analysis.notes {
                 super::inform(format_args!("{}: {note}", file.display()));
             }
         }
@@ -211,7 +211,7 @@ impl Follow {
             }
             None => {}
         }
-        Monitor::of_file(self.name(), header, &options).map_err(|problem| problem.to_string())
+        Monitor::named(header, &options, Some(self.name())).map_err(|problem| problem.to_string())
     }
 
     /// The history's name in messages.

@@ -4,12 +4,11 @@ use std::io;
 use std::path::PathBuf;
 
 use checker::generate::{Bug, CollectionKind, CollectionSimulation, Mix, Simulation, Values};
-use checker::history::{Event, Header, Writer};
 use checker::transactions::{Store, TransactionSimulation, Workload};
 use clap::{Args, ValueEnum};
 
 use super::limits::duration;
-use super::output::{Output, failed};
+use super::output::{failed, write_events};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -211,15 +210,15 @@ impl Generate {
     fn write(&self) -> io::Result<()> {
         if let Some(workload) = self.model.workload() {
             let history = self.transactions(workload).run();
-            return self.write_events(history.header(), history.events());
+            return write_events(&self.output, history.header(), history.events());
         }
         let simulation = self.simulation();
         let Some(kind) = self.model.collection() else {
-            return self.write_events(&simulation.header(), simulation.events());
+            return write_events(&self.output, &simulation.header(), simulation.events());
         };
         let mut simulation = CollectionSimulation::new(kind, simulation);
         simulation.correct_for = self.bug_after.unwrap_or(0);
-        self.write_events(&simulation.header(), simulation.events())
+        write_events(&self.output, &simulation.header(), simulation.events())
     }
 
     fn transactions(&self, workload: Workload) -> TransactionSimulation {
@@ -260,13 +259,5 @@ impl Generate {
                 Wrong::SplitCas => Bug::SplitCas(share),
             },
         }
-    }
-
-    fn write_events(&self, header: &Header, events: impl IntoIterator<Item = Event>) -> io::Result<()> {
-        let mut writer = Writer::new(Output::create(&self.output)?, header)?;
-        for event in events {
-            writer.write(&event)?;
-        }
-        writer.into_inner()?.finish()
     }
 }

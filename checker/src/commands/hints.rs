@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use checker::history::{Form, History, Operation, Outcome, Value};
-use checker::internal::{dialect, with_numbers};
+use checker::history::{Form, History, Operation, Outcome, Value, with_numbers};
 use checker::{
     Analysis, CasFail, CheckOptions, Counterexample, Explain, ModelName, Validity, Verdict, Violations,
     check, pn_counter,
@@ -109,7 +108,7 @@ pub(crate) fn if_invalid(history: &History, options: &CheckOptions, analysis: &A
     let reads_nil = found.operations.iter().any(|op| {
         op.outcome == Outcome::Ok && op.output.is_nil() && matches!(op.f.as_str(), "read" | "get" | "r")
     });
-    if dialect(history) != Form::Ordeal
+    if history.dialect() != Form::Ordeal
         && (model.is_some_and(ModelName::is_register) && reads_nil || model == Some(ModelName::MultiRegister))
         && is_valid(&history.clone().without_nil_reads(), options.clone())
     {
@@ -144,7 +143,7 @@ pub(crate) fn if_valid(
 ) -> Option<&'static str> {
     let is_plain_failure =
         |op: Operation<'_>| op.outcome() == Outcome::Fail && op.f() == "cas" && op.error().is_none();
-    let applies = dialect(history) != Form::Ordeal
+    let applies = history.dialect() != Form::Ordeal
         && history.header().model.is_none()
         && options.cas_fail.is_none()
         && analysis.verdict.valid() == Validity::True

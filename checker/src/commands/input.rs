@@ -7,19 +7,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
-use checker::history::{Form, History, Value};
-use checker::internal::{
-    DELETE_RESULTS, ReadMode, SCANS, check_convergence, check_visibility, declare, dialect, merge,
-    open_in_mode, refuse_other_shapes,
-};
+use checker::history::{Form, History, Value, merge};
 use checker::{
-    Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, Validity, check, durable,
-    model_of,
+    Analysis, CasFail, CheckOptions, DELETE_RESULTS, ModelName, ReadOptions, Renames, SCANS, Tuples,
+    Validity, check, model_of, refuse_other_shapes,
 };
 use clap::Args;
 
 use super::conventions::{Choice, Conventions};
-use super::limits::{Limits, in_order};
+use super::limits::Limits;
 use super::output::spare;
 use super::program::ProgramFlags;
 use super::replies::Replies;
@@ -39,19 +35,14 @@ pub(crate) struct Reading {
     /// Another file of the same run, whose events are merged into the history by time. May be repeated.
     #[arg(long, value_name = "FILE")]
     merge_with: Vec<PathBuf>,
-    /// See [`ReadMode::is_legacy`].
+    /// See [`ReadOptions::is_legacy`].
     #[arg(skip)]
     pub(crate) is_legacy: bool,
 }
 
 impl Reading {
-    /// Reads a history within the default memory limit.
-    pub(crate) fn open(&self, file: &Path) -> Result<History, String> {
-        self.open_within(&[file], None).map_err(Unread::into_message)
-    }
-
     /// Reads the files of one history, and prints what the reader assumed or left out.
-    pub(crate) fn open_within(&self, files: &[&Path], memory_limit: Option<u64>) -> Result<History, Unread> {
+    pub(crate) fn open(&self, files: &[&Path], memory_limit: Option<u64>) -> Result<History, Unread> {
         let files = Vec::from_iter(
             files
                 .iter()
@@ -91,12 +82,14 @@ impl Reading {
         } else {
             Tuples::Values
         };
-        let mode = ReadMode {
+        let options = ReadOptions {
+            tuples,
             renames: self.rename.clone().unwrap_or_default(),
+            memory_limit: memory_limit.or_else(checker::history::available),
             is_legacy: self.is_legacy,
             is_part,
         };
-        let history = open_in_mode(file, &ReadOptions { tuples }, memory_limit, mode)?;
+        let history = History::open(file, &options)?;
         let is_idle = is_part && history.is_empty();
         if self.independent && !is_idle && history.form() == Form::Ordeal && !history.was_split() {
             return Err(Unread::Refused(about(
@@ -193,7 +186,7 @@ impl Assumptions {
         ];
         for (field, value) in promises {
             let Some(value) = value else { continue };
-            declare(&mut history, field, value);
+            history.declare(field, value);
             let model = model_of(&history, &self.options()).map_err(|error| about(&history, error))?;
             if model != ModelName::Scan {
                 return Err(about(
@@ -204,7 +197,7 @@ impl Assumptions {
         }
         self.fit(&history)?;
         if self.rules.model == Some(Choice::UnorderedQueue) {
-            history = history.with_unordered_queue();
+            history.declare("queue", "bag".into());
         }
         if let Some(promise) = self.promise {
             if model_of(&history, &self.options()).ok() != Some(ModelName::BrokerQueue) {
@@ -213,7 +206,7 @@ impl Assumptions {
                     "--promise applies only to model broker-queue; remove it",
                 ));
             }
-            history = history.with_promise(&promise.to_string());
+            history.declare(QueuePromise::HEADER_FIELD, promise.to_string().into());
         }
         if self.retention {
             if model_of(&history, &self.options()).ok() != Some(ModelName::KafkaLog) {
@@ -222,7 +215,7 @@ impl Assumptions {
                     "--retention applies only to model kafka-log; remove it",
                 ));
             }
-            declare(&mut history, checker::internal::RETENTION, true.into());
+            history.declare(checker::RETENTION, true.into());
         }
         if !is_literal {
             history = self.replies.apply(history, &self.options())?;
@@ -246,7 +239,7 @@ impl Assumptions {
         let problem = match self.cas_fail {
             None => return Ok(()),
             Some(_) if !registers => format!("--cas-fail does not apply to model {model}; remove it"),
-            Some(_) if dialect(history) == Form::Ordeal => {
+            Some(_) if history.dialect() == Form::Ordeal => {
                 "--cas-fail applies only to imported histories; in JSON Lines, \"error\":\"mismatch\" \
                  marks a cas that saw another value, and --mismatch-error names other errors that do"
                     .to_owned()
@@ -270,31 +263,19 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    pub(crate) fn open(&self) -> Result<History, String> {
-        self.open_within(None, false)
-    }
-
-    pub(crate) fn open_within(
-        &self,
-        memory_limit: Option<u64>,
-        has_program: bool,
-    ) -> Result<History, String> {
-        self.assumptions.apply(self.read(memory_limit)?, has_program)
-    }
-
     /// Reads the history without applying the assumptions.
     pub(crate) fn read(&self, memory_limit: Option<u64>) -> Result<History, String> {
         if let Some(Choice::Checker(_)) = self.assumptions.rules.model {
             return Err("this --model is available only in `checker check`".to_owned());
         }
-        let history = self.reading.open_within(&[&self.file], memory_limit);
+        let history = self.reading.open(&[&self.file], memory_limit);
         history.map_err(Unread::into_message)
     }
 
     /// Opens the history, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
         self.reading.spare(&self.file, output)?;
-        self.open()
+        self.assumptions.apply(self.read(None)?, false)
     }
 
     pub(crate) fn options(&self) -> CheckOptions {
@@ -319,8 +300,8 @@ impl CheckedInput {
     /// Opens the history within `--memory-limit`, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
         self.input.reading.spare(&self.input.file, output)?;
-        self.input
-            .open_within(self.limits.memory_limit, self.program.are_given())
+        let history = self.input.read(self.limits.memory_limit)?;
+        self.input.assumptions.apply(history, self.program.are_given())
     }
 
     /// Checks the opened history.
@@ -371,16 +352,9 @@ impl CheckedInput {
 
     fn ask(&self, history: &History, options: CheckOptions) -> Result<Analysis, String> {
         let (options, asked) = self.question(history, options)?;
-        let analysis = match asked {
-            Asked::Sequential => in_order(history, &options),
-            Asked::Durable => durable(history, &options),
-            Asked::Eventual(promise) => check_convergence(history, &options, promise).map(|it| it.analysis),
-            Asked::Visibility(rules, _) => {
-                check_visibility(history, &options, &rules).map(|(analysis, _)| analysis)
-            }
-            Asked::Linearizable | Asked::Transactions(_) => check(history, &options),
-        };
-        let analysis = analysis.map_err(|error| error.to_string())?;
+        let analysis = asked
+            .check(history, &options)
+            .map_err(|error| error.to_string())?;
         if let (Validity::False, Ok(model)) = (analysis.verdict.valid(), analysis.model.parse()) {
             refuse_other_shapes(history, model).map_err(|error| error.to_string())?;
         }
@@ -393,20 +367,14 @@ impl CheckedInput {
         let model = model_of(history, &options).map_err(|error| error.to_string())?;
         let asked = self.transactions.asked_or_recorded(model, history.header());
         let asked = asked.map_err(|problem| about(history, problem))?;
-        if let Asked::Transactions(transactions) | Asked::Visibility(_, transactions) = &asked {
-            options.transactions = transactions.clone();
-        }
+        asked.fill(&mut options);
         Ok((options, asked))
     }
 }
 
 /// Parses the value of `--cas-fail`.
 fn cas_fail(word: &str) -> Result<CasFail, String> {
-    match word {
-        "mismatch" => Ok(CasFail::Mismatch),
-        "noop" => Ok(CasFail::Noop),
-        _ => Err("expected mismatch or noop".to_owned()),
-    }
+    word.parse().map_err(|_| "expected mismatch or noop".to_owned())
 }
 
 /// Parses a command-line value as `nil`, as JSON, or else as a plain string.

@@ -1,15 +1,14 @@
 //! The `checker minimize` command.
 
-use std::io;
 use std::path::PathBuf;
 
-use checker::history::{Event, Header, History, Writer};
+use checker::history::History;
 use checker::{Anomaly, Verdict, minimize};
 use clap::Args;
 
 use super::inform;
 use super::input::CheckedInput;
-use super::output::{Output, failed};
+use super::output::{failed, write_events};
 
 #[derive(Debug, Args)]
 pub(crate) struct Minimize {
@@ -46,7 +45,7 @@ impl Minimize {
                 "{file}: cannot minimize: the violation does not reproduce without the rest of the history"
             ));
         }
-        if let Err(error) = self.write(&header, &events) {
+        if let Err(error) = write_events(&self.output, &header, events) {
             return Ok(failed(&self.output, &error));
         }
         inform(format_args!(
@@ -55,13 +54,5 @@ impl Minimize {
             history.len()
         ));
         Ok(0)
-    }
-
-    fn write(&self, header: &Header, events: &[Event]) -> io::Result<()> {
-        let mut writer = Writer::new(Output::create(&self.output)?, header)?;
-        for event in events {
-            writer.write(event)?;
-        }
-        writer.into_inner()?.finish()
     }
 }

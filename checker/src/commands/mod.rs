@@ -27,8 +27,7 @@ mod verify_proof;
 
 use std::io::Write;
 
-use checker::history::History;
-use checker::internal::abridged;
+use checker::history::{History, abridged};
 use clap::{CommandFactory, Subcommand};
 
 pub(crate) use short::SHORT_HELP;

@@ -1,17 +1,12 @@
 //! Output to standard output, or atomically to a file.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, BufWriter, ErrorKind, Seek, Write};
 use std::os::fd::AsRawFd;
-#[cfg(target_os = "linux")]
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process;
 
-use checker::history::History;
+use checker::history::{Event, Header, History, Writer};
 use checker::{Validity, Verdict};
-#[cfg(target_os = "linux")]
-use nix::fcntl::OFlag;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::linkat;
 use serde::Serialize;
@@ -20,27 +15,12 @@ use super::{BAD_INPUT, INTERNAL, complain, inform};
 
 /// A file being written, or standard output.
 ///
-/// Data goes to a temporary file in the same directory, which is renamed when complete. Readers never see a
-/// partial file, and an existing file survives a failed write.
-#[derive(Debug)]
+/// Data goes to an unnamed file in the same directory, which gets its name when it is complete. Readers never see a
+/// partial file, an existing file survives a failed write, and a process that is killed leaves nothing behind.
 pub(crate) struct Output {
-    to: To,
-}
-
-#[derive(Debug)]
-enum To {
-    Standard(BufWriter<io::Stdout>),
-    /// A device or a pipe, which cannot be replaced.
-    Special(BufWriter<File>),
-    Aside {
-        file: BufWriter<File>,
-        aside: PathBuf,
-        place: PathBuf,
-        /// Whether the file is unnamed (`O_TMPFILE`), so that nothing is left behind if the process dies.
-        nameless: bool,
-    },
-    /// The temporary file has been moved into place.
-    Done,
+    to: BufWriter<Box<dyn Write>>,
+    /// The unnamed file and its destination. `None` for standard output, a device or a pipe.
+    pending: Option<(File, PathBuf)>,
 }
 
 const BUFFER: usize = 1 << 18;
@@ -48,118 +28,58 @@ const BUFFER: usize = 1 << 18;
 impl Output {
     /// A file, or standard output for `-`.
     pub(crate) fn create(path: &Path) -> io::Result<Output> {
-        if path.as_os_str() == "-" {
-            let to = To::Standard(BufWriter::with_capacity(BUFFER, io::stdout()));
-            return Ok(Output { to });
-        }
         // Keep a symbolic link, and replace its target.
-        let place = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-        let special = fs::metadata(&place).is_ok_and(|found| !found.is_file());
-        if special {
-            let file = File::options().write(true).open(&place)?;
-            let to = To::Special(BufWriter::with_capacity(BUFFER, file));
-            return Ok(Output { to });
-        }
-        let name = place.file_name().ok_or(ErrorKind::InvalidInput)?;
-        let mut hidden = std::ffi::OsString::from(".");
-        hidden.push(name);
-        hidden.push(format!(".{}.part", process::id()));
-        let aside = place.with_file_name(hidden);
-        let (file, nameless) = match without_name(&place) {
-            Some(file) => (file, true),
-            None => (File::create(&aside)?, false),
+        let place = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
+        let (to, pending): (Box<dyn Write>, _) = if path.as_os_str() == "-" {
+            (Box::new(io::stdout()), None)
+        } else if fs::metadata(&place).is_ok_and(|found| !found.is_file()) {
+            (Box::new(File::options().write(true).open(&place)?), None)
+        } else {
+            let file = tempfile::tempfile_in(place.parent().ok_or(ErrorKind::InvalidInput)?)?;
+            (Box::new(file.try_clone()?), Some((file, place)))
         };
-        let to = To::Aside {
-            file: BufWriter::with_capacity(BUFFER, file),
-            aside,
-            place,
-            nameless,
-        };
-        Ok(Output { to })
+        let to = BufWriter::with_capacity(BUFFER, to);
+        Ok(Output { to, pending })
     }
 
     /// Flushes the output and moves a temporary file into place.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.flush()?;
-        if let To::Aside {
-            file,
-            aside,
-            place,
-            nameless,
-        } = &self.to
-        {
-            let file = file.get_ref();
-            file.sync_all()?;
-            if *nameless {
-                give_name(file, aside)?;
-            }
-            fs::rename(aside, place)?;
-            self.to = To::Done;
-        }
-        Ok(())
+        let Some((file, place)) = self.pending else {
+            return Ok(());
+        };
+        let folder = place.parent().ok_or(ErrorKind::InvalidInput)?;
+        let named = tempfile::Builder::new().make_in(folder, |name| give_name(&file, name))?;
+        Ok(named.persist(place).map(drop)?)
     }
 }
 
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match &mut self.to {
-            To::Standard(out) => out.write(bytes),
-            To::Special(file) | To::Aside { file, .. } => file.write(bytes),
-            To::Done => Ok(bytes.len()),
-        }
+        self.to.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        match &mut self.to {
-            To::Standard(out) => out.flush(),
-            To::Special(file) | To::Aside { file, .. } => file.flush(),
-            To::Done => Ok(()),
-        }
+        self.to.flush()
     }
 }
 
-impl Drop for Output {
-    fn drop(&mut self) {
-        if let To::Aside { aside, .. } = &self.to {
-            // Remove the partial file. It may already be gone.
-            let _ = fs::remove_file(aside);
-        }
-    }
-}
-
-/// Creates an unnamed file in the directory of `place`, if the system supports it.
-#[cfg(target_os = "linux")]
-fn without_name(place: &Path) -> Option<File> {
-    let folder = place.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let nameless = File::options()
-        .write(true)
-        .custom_flags(OFlag::O_TMPFILE.bits())
-        .open(folder.unwrap_or(Path::new(".")));
-    // Linking it later needs its path under /proc.
-    nameless.ok().filter(|file| own_path(file).exists())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn without_name(_place: &Path) -> Option<File> {
-    None
-}
-
-/// The path of an open file under /proc.
-fn own_path(file: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
-}
-
-fn give_name(file: &File, name: &Path) -> io::Result<()> {
-    // An earlier process with the same id may have left a file of this name.
-    let _ = fs::remove_file(name);
-    linkat(
+/// Stores an unnamed file under `name`. Only some file systems can link such a file; on the others it is copied.
+fn give_name(mut file: &File, name: &Path) -> io::Result<()> {
+    let own = format!("/proc/self/fd/{}", file.as_raw_fd());
+    if linkat(
         AT_FDCWD,
-        &own_path(file),
+        Path::new(&own),
         AT_FDCWD,
         name,
         AtFlags::AT_SYMLINK_FOLLOW,
-    )?;
-    Ok(())
+    )
+    .is_err()
+    {
+        file.rewind()?;
+        io::copy(&mut file, &mut File::create_new(name)?)?;
+    }
+    File::open(name)?.sync_all()
 }
 
 /// Rejects an output path that would overwrite the history.
@@ -245,6 +165,19 @@ pub(crate) fn write_text(path: &Path, text: &str) -> io::Result<()> {
     let mut out = Output::create(path)?;
     out.write_all(text.as_bytes())?;
     out.finish()
+}
+
+/// Writes a history as the complete output.
+pub(crate) fn write_events(
+    path: &Path,
+    header: &Header,
+    events: impl IntoIterator<Item = Event>,
+) -> io::Result<()> {
+    let mut writer = Writer::new(Output::create(path)?, header)?;
+    for event in events {
+        writer.write(&event)?;
+    }
+    writer.into_inner()?.finish()
 }
 
 /// Writes `text` and returns the exit code, which is `code` on success.

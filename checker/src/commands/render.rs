@@ -60,7 +60,7 @@ impl Render {
                     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
                 Found::from_json(&text, &history).map_err(|error| format!("{}: {error}", path.display()))?
             }
-            None if self.unjudged => Found::nothing(),
+            None if self.unjudged => Found::default(),
             None => {
                 let analysis = self.source.check(&history)?;
                 Found::of(&analysis, &history).map_err(|error| error.to_string())?

@@ -1,7 +1,6 @@
 //! Command-line arguments that say what the responses in an imported history mean.
 
-use checker::history::{Form, History, Operation, Outcome, Value};
-use checker::internal::{Meaning, dialect, unclear_replies, with_replies};
+use checker::history::{Form, History, Meaning, Operation, Outcome, Value, unclear_replies, with_replies};
 use checker::{CasFail, CheckOptions, ModelName, Validity, model_of};
 use clap::Args;
 
@@ -99,7 +98,7 @@ pub(crate) fn other_meanings(
     };
     let mut unclear = unclear_replies(history, verdict == Validity::False);
     // In the other formats, --cas-fail decides about a failure without an error.
-    unclear.retain(|(_, text)| !text.is_empty() || dialect(history) == Form::Ordeal);
+    unclear.retain(|(_, text)| !text.is_empty() || history.dialect() == Form::Ordeal);
     let warning = |(meaning, text): (Meaning, String)| {
         let (other, _) = with_replies(history.clone(), |_, reply| {
             is_match(reply, &text).then_some(meaning)

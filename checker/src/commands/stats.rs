@@ -32,7 +32,10 @@ pub(crate) struct Stats {
 impl Stats {
     pub(crate) fn run(&self) -> Result<u8, String> {
         spare(&self.file, &self.output)?;
-        let history = self.reading.open(&self.file)?;
+        let history = self
+            .reading
+            .open(&[&self.file], None)
+            .map_err(super::unread::Unread::into_message)?;
         let stats = Counted::of(&history);
         let text = if self.json {
             serde_json::to_string(&stats).expect("counts are JSON") + "\n"

@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::str::FromStr;
 
-use checker::history::Header;
-use checker::internal::{Eventual, Visibility};
+use checker::history::{Header, History};
 use checker::transactions::{
     AnomalyKind, BankOptions, ConsistencyModel, RegisterOptions, TransactionAnalysis, TransactionOptions,
     Unwritten,
 };
-use checker::{CheckOptions, ModelName};
+use checker::{Analysis, CheckError, CheckOptions, Eventual, ModelName, Visibility};
 use clap::Args;
 
 use super::inform;
+use super::limits::in_order;
 
 /// The header's field for the consistency model that a run was checked against.
 const RECORDED: &str = "consistency";
@@ -110,11 +110,7 @@ fn amount(text: &str) -> Result<i64, String> {
 }
 
 fn unwritten(word: &str) -> Result<Unwritten, String> {
-    match word {
-        "garbage" => Ok(Unwritten::Garbage),
-        "outside" => Ok(Unwritten::Outside),
-        _ => Err("expected garbage or outside".to_owned()),
-    }
+    word.parse().map_err(|_| "expected garbage or outside".to_owned())
 }
 
 /// A consistency model named on the command line.
@@ -182,14 +178,29 @@ impl Asked {
         }
     }
 
+    /// Checks the property. `options` must have the settings for transactions.
+    pub(crate) fn check(&self, history: &History, options: &CheckOptions) -> Result<Analysis, CheckError> {
+        match self {
+            Asked::Sequential => in_order(history, options),
+            Asked::Durable => checker::durable(history, options),
+            Asked::Eventual(promise) => Ok(checker::check_convergence(history, options, *promise)?.analysis),
+            Asked::Visibility(rules, _) => Ok(checker::check_visibility(history, options, rules)?.0),
+            Asked::Linearizable | Asked::Transactions(_) => checker::check(history, options),
+        }
+    }
+
+    /// Copies the settings for transactions into `options`.
+    pub(crate) fn fill(&self, options: &mut CheckOptions) {
+        if let Asked::Transactions(transactions) | Asked::Visibility(_, transactions) = self {
+            options.transactions = transactions.clone();
+        }
+    }
+
     /// Fills in `options` for an online check. Fails if the property needs the complete history.
     pub(crate) fn online(self, options: &mut CheckOptions) -> Result<(), String> {
+        self.fill(options);
         let name = match self {
-            Asked::Linearizable => return Ok(()),
-            Asked::Transactions(transactions) => {
-                options.transactions = transactions;
-                return Ok(());
-            }
+            Asked::Linearizable | Asked::Transactions(_) => return Ok(()),
             Asked::Sequential => "sequential consistency",
             Asked::Durable => "durability",
             Asked::Eventual(_) => "eventual consistency",

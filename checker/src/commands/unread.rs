@@ -1,9 +1,7 @@
 //! Errors from opening a history.
 
-use std::time::Duration;
-
-use checker::history::{Flaw, HistoryError, Value};
-use checker::{Analysis, Asked, Limit, Verdict};
+use checker::history::{Flaw, HistoryError};
+use checker::{Analysis, Limit, Verdict};
 
 /// Why a history was not read.
 #[derive(Debug)]
@@ -42,18 +40,6 @@ impl Unread {
             return Err(self.into_message());
         };
         let why = format!("reading stopped at line {}: {flaw}", place.line);
-        Ok(Analysis {
-            verdict: Verdict::Unknown(Limit::GivenUp { why }),
-            question: Asked::Linearizable,
-            consistency_models: Vec::new(),
-            model: String::new(),
-            init: Value::Nil,
-            init_guessed: false,
-            operations: 0,
-            subhistories: 0,
-            streamed: false,
-            illegal_keys: Vec::new(),
-            elapsed: Duration::ZERO,
-        })
+        Ok(Analysis::new(Verdict::Unknown(Limit::GivenUp { why }), "", 0))
     }
 }

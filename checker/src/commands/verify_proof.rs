@@ -5,8 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use checker::history::History;
-use checker::internal::{verify_eventual, verify_under};
-use checker::{Fault, Proof, model_of, verify};
+use checker::{Fault, Proof, Required, model_of, verify};
 use clap::Args;
 use serde::Deserialize;
 
@@ -87,7 +86,8 @@ impl VerifyProof {
         }
         let mut options = self.input.options();
         if implied_checker(None, history).is_some() && options.model.is_none() {
-            return verify(text, history, &options).map_err(|error| format!("{results}: {error}"));
+            return verify(text, history, &options, Required::Any)
+                .map_err(|error| format!("{results}: {error}"));
         }
         let model = model_of(history, &options).map_err(|error| format!("{results}: {error}"))?;
         let asked = self.transactions.asked(model);
@@ -100,7 +100,7 @@ impl VerifyProof {
                 checker::Asked::Transactions
             }
             Asked::Eventual(promise) => {
-                return verify_eventual(text, history, &options, promise)
+                return verify(text, history, &options, Required::Eventual(promise))
                     .map_err(|error| format!("{results}: {error}"));
             }
             // A lost write is proved as a violation of linearizability.
@@ -114,8 +114,8 @@ impl VerifyProof {
                 checker::Asked::Transactions
             }
         };
-        let proof =
-            verify_under(text, history, &options, &rules).map_err(|error| format!("{results}: {error}"))?;
+        let proof = verify(text, history, &options, Required::Rules(&rules))
+            .map_err(|error| format!("{results}: {error}"))?;
         Ok(match proof {
             Proof::Holds { question, .. } if insists && question != wanted => Proof::Wrong(Fault {
                 place: "question".to_owned(),
@@ -138,7 +138,7 @@ impl VerifyProof {
             io::stdout(),
             "{word}\t{}\t{}",
             self.results.display(),
-            printable(&checker::internal::abridged(text))
+            printable(&checker::history::abridged(text))
         );
         for note in notes {
             inform(format_args!("{}: {note}", self.results.display()));

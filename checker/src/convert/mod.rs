@@ -19,10 +19,10 @@ use crate::history::{
     Event, EventKind, Form, Header, History, HistoryError, Nanos, Operation, Outcome, Process, Value, Writer,
     writes,
 };
-use crate::model::{CheckError, Function, RegisterRules, choose_init, is_mismatch, model_of};
+use crate::model::{CheckError, Function, choose_init, is_mismatch, model_of, model_settings};
 use crate::read::KEYS_IN_VALUES;
 use crate::sort::ColdSort;
-use crate::verdict::{CasFail, CheckOptions, Explain, ModelName, Unwritten};
+use crate::verdict::{CheckOptions, Explain, ModelName, Unwritten};
 
 pub use edn::edn_string;
 
@@ -44,7 +44,7 @@ pub enum Target {
 pub enum ConvertError {
     /// The history's model is neither named nor inferable.
     #[error(transparent)]
-    Check(Box<CheckError>),
+    Check(#[from] CheckError),
     /// The history is malformed for the target format.
     #[error(transparent)]
     History(#[from] HistoryError),
@@ -54,12 +54,6 @@ pub enum ConvertError {
     /// Writing failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-}
-
-impl From<CheckError> for ConvertError {
-    fn from(error: CheckError) -> ConvertError {
-        ConvertError::Check(Box::new(error))
-    }
 }
 
 /// A history in Ordeal's format, with the implicit rules of its source format made explicit.
@@ -92,11 +86,7 @@ impl Explicit {
         if history.form() != Form::Ordeal {
             grow(&mut events);
         }
-        let rules = RegisterRules {
-            init: header.init.clone().unwrap_or_default(),
-            cas_fail: options.cas_fail.unwrap_or(CasFail::Noop),
-            counts_versions: false,
-        };
+        let rules = model_settings(history, options, model).rules;
         let failed = history
             .operations()
             .filter(|operation| operation.outcome() == Outcome::Fail)

@@ -95,12 +95,19 @@ fn of_entries(entries: &serde_json::Map<String, serde_json::Value>) -> usize {
     weights.sum()
 }
 
-/// The approximate size of an event's unrecognized fields, in bytes.
-pub(crate) fn weight_of_fields(fields: &serde_json::Map<String, serde_json::Value>) -> usize {
-    if fields.is_empty() {
-        0
-    } else {
-        MAP_NODE + of_entries(fields)
+impl Event {
+    /// The approximate size of its values, strings and unrecognized fields, in bytes.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let values = [Some(&self.value), self.key.as_ref(), self.current.as_ref()];
+        let texts = [Some(&*self.f), self.error.as_deref(), self.node.as_deref()];
+        let fields = if self.other.is_empty() {
+            0
+        } else {
+            MAP_NODE + of_entries(&self.other)
+        };
+        values.into_iter().flatten().map(Value::bytes).sum::<usize>()
+            + texts.into_iter().flatten().map(str::len).sum::<usize>()
+            + fields
     }
 }
 
@@ -224,12 +231,7 @@ impl Builder {
         match event.process {
             Process::Nemesis => self.push_nemesis(event, line),
             Process::Client(process) => {
-                let key = event.key.map_or(Word::ABSENT, |key| self.history.pool.add(key));
-                let key = if key == Word::ABSENT {
-                    key
-                } else {
-                    self.history.pool.settled(key)
-                };
+                let key = self.history.pool.add_key(event.key);
                 let raw = RawEvent {
                     line,
                     index: Some(event.index),
@@ -257,11 +259,7 @@ impl Builder {
     /// Adds a nemesis event. Its index must be greater than that of the previous event.
     pub(crate) fn push_nemesis(&mut self, mut event: Event, line: u64) -> Result<(), HistoryError> {
         event.index = self.order(Some(event.index), event.time, line)?;
-        let values = [Some(&event.value), event.key.as_ref(), event.current.as_ref()];
-        let texts = [Some(&*event.f), event.error.as_deref(), event.node.as_deref()];
-        self.unpooled += values.into_iter().flatten().map(Value::bytes).sum::<usize>()
-            + texts.into_iter().flatten().map(str::len).sum::<usize>()
-            + weight_of_fields(&event.other);
+        self.unpooled += event.heap_bytes();
         self.history.nemesis.push(event);
         Ok(())
     }

@@ -28,7 +28,21 @@ pub enum Process {
 }
 
 /// The type of an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    strum::EnumString,
+    strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "lowercase")]
 pub enum EventKind {
     /// The operation began. Recorded before the request is sent.
@@ -119,23 +133,12 @@ impl Event {
 impl EventKind {
     /// The name of this kind in a history file.
     pub fn as_str(self) -> &'static str {
-        match self {
-            EventKind::Invoke => "invoke",
-            EventKind::Ok => "ok",
-            EventKind::Fail => "fail",
-            EventKind::Info => "info",
-        }
+        self.into()
     }
 
     /// Parses the name of a kind.
     pub fn from_word(word: &str) -> Option<EventKind> {
-        match word {
-            "invoke" => Some(EventKind::Invoke),
-            "ok" => Some(EventKind::Ok),
-            "fail" => Some(EventKind::Fail),
-            "info" => Some(EventKind::Info),
-            _ => None,
-        }
+        word.parse().ok()
     }
 }
 

@@ -117,11 +117,11 @@ enum Says {
 
 impl Says {
     fn of(event: &Event) -> Says {
-        let word = field(&event.value, "event").and_then(Value::as_str);
-        let id = field(&event.value, "id").and_then(Value::as_int);
+        let word = event.value.field("event").and_then(Value::as_str);
+        let id = event.value.field("id").and_then(Value::as_int);
         match (word, id) {
             // An instantaneous fault, such as a restart.
-            (Some("applied"), _) if field(&event.value, "over") == Some(&Value::Bool(true)) => {
+            (Some("applied"), _) if event.value.field("over") == Some(&Value::Bool(true)) => {
                 Says::Moment { harms: true }
             }
             (Some("applied"), Some(id)) => Says::Begins(Opened::Numbered(id)),
@@ -158,7 +158,7 @@ fn kind(event: &Event) -> String {
 }
 
 fn describe(event: &Event) -> String {
-    let description = field(&event.value, "description").and_then(Value::as_str);
+    let description = event.value.field("description").and_then(Value::as_str);
     let description = description.map_or_else(
         || match &event.value {
             Value::Nil => String::new(),
@@ -172,12 +172,6 @@ fn describe(event: &Event) -> String {
         text.push('…');
     }
     text
-}
-
-fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
-    let entries = value.as_map()?;
-    let found = entries.iter().find(|(key, _)| key.as_str() == Some(name));
-    found.map(|(_, value)| value)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 ///
 /// It is three quarters of what is free in the system and the container, and at most half of what `ulimit -v` and
 /// `ulimit -d` leave, because a table that grows reserves twice its size.
-pub(crate) fn available() -> Option<u64> {
+pub fn available() -> Option<u64> {
     static FREE: OnceLock<Option<u64>> = OnceLock::new();
     let free = *FREE.get_or_init(|| {
         let free = kilobytes("/proc/meminfo", "MemAvailable:")?;

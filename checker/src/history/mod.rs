@@ -10,7 +10,7 @@
 //! - invocations and completions are totally ordered. In Ordeal's format, where times are exact, a completion
 //!   follows every invocation with the same time (intervals are closed).
 
-pub(crate) mod abridge;
+mod abridge;
 mod amount;
 mod builder;
 mod compact;
@@ -20,7 +20,7 @@ mod events;
 mod faults;
 mod header;
 mod memory;
-pub(crate) mod merge;
+mod merge;
 mod operation;
 mod packed;
 mod pairs;
@@ -28,7 +28,7 @@ mod pool;
 mod reinterpret;
 mod repeats;
 pub(crate) mod replies;
-pub(crate) mod retype;
+mod retype;
 mod subhistory;
 mod value;
 mod writer;
@@ -37,21 +37,25 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-pub(crate) use abridge::abridged;
+pub use abridge::abridged;
 pub(crate) use amount::Amount;
 pub(crate) use builder::irregular::{OrderBy, is_client_function, reads, request_of};
-pub(crate) use builder::{Builder, RawEvent, weight_of_fields};
+pub(crate) use builder::{Builder, RawEvent};
 pub(crate) use compact::Renumbering;
 pub use error::{Flaw, HistoryError, Place};
 pub use event::{Event, EventKind, Name, Nanos, Process, ProcessId};
 pub(crate) use faults::{Fault, faults};
 pub use header::{FORM_VERSION, Header};
-pub(crate) use memory::available;
+pub use memory::available;
+pub use merge::{Outline, merge};
 pub(crate) use operation::{Details, Margin, NEVER, Record};
 pub use operation::{OpId, Operation, Outcome};
 pub(crate) use packed::{Elements, Packed, Packer};
 pub(crate) use pool::{Parts, Pool, Word, has_steps, hash_text, is_scan};
+pub(crate) use reinterpret::is_cas;
 pub(crate) use repeats::writes;
+pub use replies::{Meaning, unclear_replies, with_replies};
+pub use retype::with_numbers;
 pub(crate) use subhistory::{Moments, Numbers, Subhistories};
 pub(crate) use value::{Exact, by_name};
 pub use value::{Real, Value};
@@ -154,8 +158,18 @@ impl History {
     }
 
     /// The format whose conventions apply, such as the default initial value.
-    pub(crate) fn dialect(&self) -> Form {
+    pub fn dialect(&self) -> Form {
         self.merged_form.unwrap_or(self.form)
+    }
+
+    /// If the history does not record which operations belong to the same session, returns the reason.
+    pub fn lacks_sessions(&self) -> Option<&str> {
+        self.lacks_sessions.as_deref()
+    }
+
+    /// Sets a field of the header.
+    pub fn declare(&mut self, field: &str, value: serde_json::Value) {
+        self.header.other.insert(field.to_owned(), value);
     }
 
     /// The file it was read from.

@@ -139,6 +139,12 @@ impl Pool {
         }
     }
 
+    /// The word of a key. Equal keys get equal words.
+    pub(crate) fn add_key(&mut self, key: Option<Value>) -> Word {
+        let word = key.map(|key| self.add(key));
+        word.map_or(Word::ABSENT, |word| self.settled(word))
+    }
+
     /// The word of the steps of a transaction.
     pub(crate) fn add_packed(&mut self, steps: Packed<'_>) -> Word {
         let word = self.next_packed();

@@ -5,7 +5,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::pool::Word;
 use super::{History, Operation, Outcome, Value};
 
-pub(super) fn is_read(f: &str) -> bool {
+pub(crate) fn is_read(f: &str) -> bool {
     matches!(f, "read" | "get" | "r")
 }
 
@@ -13,7 +13,7 @@ fn is_write(f: &str) -> bool {
     matches!(f, "write" | "set" | "put" | "w")
 }
 
-pub(super) fn is_cas(f: &str) -> bool {
+pub(crate) fn is_cas(f: &str) -> bool {
     matches!(f, "cas" | "compare-and-set")
 }
 
@@ -54,20 +54,6 @@ impl History {
                 record.input = record.output;
             }
         }
-        self
-    }
-
-    /// Marks a queue as one without order, as `"queue": "bag"` in the header does.
-    #[must_use]
-    pub fn with_unordered_queue(mut self) -> History {
-        self.header.other.insert("queue".to_owned(), "bag".into());
-        self
-    }
-
-    /// States what a broker's queue promises, as `"promise"` in the header does.
-    #[must_use]
-    pub fn with_promise(mut self, promise: &str) -> History {
-        self.header.other.insert("promise".to_owned(), promise.into());
         self
     }
 

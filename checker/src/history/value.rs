@@ -89,6 +89,12 @@ impl Value {
         }
     }
 
+    /// The value under a string key, if it is a map that has one.
+    pub(crate) fn field(&self, name: &str) -> Option<&Value> {
+        let mut entries = self.as_map()?.iter();
+        entries.find_map(|(key, value)| (key.as_str() == Some(name)).then_some(value))
+    }
+
     /// The approximate size in bytes, including heap data.
     pub(crate) fn bytes(&self) -> usize {
         let beside = match self {
@@ -127,7 +133,7 @@ impl Value {
     }
 
     /// The string that represents this value as a key of a JSON object.
-    fn key_text(&self) -> String {
+    pub(crate) fn key_text(&self) -> String {
         match self {
             Value::Str(text) => text.to_string(),
             other => other.json_text(),

@@ -26,18 +26,9 @@ pub struct Audit {
     pub violations: Vec<String>,
 }
 
-/// Applies `rule` to each successful operation of `functions[0]`. The rule returns a description of any violation.
-fn audit<'a>(
-    history: &'a History,
-    question: &'static str,
-    functions: &[&str],
-    rule: impl FnMut(Operation<'a>) -> Result<Option<String>, HistoryError>,
-) -> Result<Audit, HistoryError> {
-    audit_some(history, question, functions, |_| true, rule)
-}
-
-/// Like [`audit`], but only for the operations that are `selected`.
-pub(super) fn audit_some<'a>(
+/// Applies `rule` to each successful operation of `functions[0]` that is `selected`. The rule returns a description of
+/// any violation.
+pub(super) fn audit<'a>(
     history: &'a History,
     question: &'static str,
     functions: &[&str],
@@ -90,16 +81,20 @@ fn wrong_result(operation: Operation<'_>, wanted: &'static str) -> HistoryError 
 /// [`HistoryError::Malformed`] if there is another function.
 pub fn unique_ids(history: &History) -> Result<Audit, HistoryError> {
     let mut first: FxHashMap<(Word, Value), Operation<'_>> = FxHashMap::default();
-    audit(history, "unique-ids", &["generate"], |operation| {
-        let id = operation.output();
-        let earlier = *first
-            .entry((operation.key_word(), id.clone()))
-            .or_insert(operation);
-        Ok(
-            (earlier.id() != operation.id())
-                .then(|| format!("got the id {id}, as did {}", describe(earlier))),
-        )
-    })
+    audit(
+        history,
+        "unique-ids",
+        &["generate"],
+        |_| true,
+        |operation| {
+            let id = operation.output();
+            let earlier = *first
+                .entry((operation.key_word(), id.clone()))
+                .or_insert(operation);
+            Ok((earlier.id() != operation.id())
+                .then(|| format!("got the id {id}, as did {}", describe(earlier))))
+        },
+    )
 }
 
 /// Checks that a `read` that returns a written value also returns every value whose `write` had completed before that
@@ -121,28 +116,36 @@ pub fn comments(history: &History) -> Result<Audit, HistoryError> {
         }
     }
     acknowledged.values_mut().for_each(|writes| writes.cold_sort());
-    audit(history, "comments", &["read", "write"], |read| {
-        let (key, output) = (read.key_word(), read.output());
-        let values = match &output {
-            Value::Nil => &[][..],
-            Value::List(values) => values,
-            _ => return Err(wrong_result(read, "no argument and returns a list")),
-        };
-        let written = values
-            .iter()
-            .filter_map(|value| Some((*invoked.get(&(key, value.clone()))?, value)));
-        let Some((began, latest)) = written.max() else {
-            return Ok(None);
-        };
-        let seen: FxHashSet<&Value> = values.iter().collect();
-        let writes = acknowledged.get(&key).into_iter().flatten();
-        let missing = writes
-            .take_while(|(completed, _)| *completed < began)
-            .find(|(_, value)| !seen.contains(value));
-        Ok(missing.map(|(_, value)| {
-            format!("read {latest} but not {value}, whose write completed before the write of {latest} began")
-        }))
-    })
+    audit(
+        history,
+        "comments",
+        &["read", "write"],
+        |_| true,
+        |read| {
+            let (key, output) = (read.key_word(), read.output());
+            let values = match &output {
+                Value::Nil => &[][..],
+                Value::List(values) => values,
+                _ => return Err(wrong_result(read, "no argument and returns a list")),
+            };
+            let written = values
+                .iter()
+                .filter_map(|value| Some((*invoked.get(&(key, value.clone()))?, value)));
+            let Some((began, latest)) = written.max() else {
+                return Ok(None);
+            };
+            let seen: FxHashSet<&Value> = values.iter().collect();
+            let writes = acknowledged.get(&key).into_iter().flatten();
+            let missing = writes
+                .take_while(|(completed, _)| *completed < began)
+                .find(|(_, value)| !seen.contains(value));
+            Ok(missing.map(|(_, value)| {
+                format!(
+                    "read {latest} but not {value}, whose write completed before the write of {latest} began"
+                )
+            }))
+        },
+    )
 }
 
 /// Checks reads of subkeys that one process wrote in order. A `read` returns `[key [values]]`, last subkey first, so no
@@ -153,17 +156,25 @@ pub fn comments(history: &History) -> Result<Audit, HistoryError> {
 pub fn subkeys(history: &History) -> Result<Audit, HistoryError> {
     const WANTED: &str =
         "a key and returns [key [values]] (for sequential consistency, use --checker sequential)";
-    audit(history, "subkeys", &["read", "write"], |read| {
-        let output = read.output();
-        let values = match (read.key(), output.as_list()) {
-            (Some(_), Some(values)) => values,
-            (None, Some([_, Value::List(values)])) => values,
-            _ => return Err(wrong_result(read, WANTED)),
-        };
-        let gap = values
-            .iter()
-            .skip_while(|value| value.is_nil())
-            .any(Value::is_nil);
-        Ok(gap.then(|| format!("read {output}: a subkey is visible without one that was written before it")))
-    })
+    audit(
+        history,
+        "subkeys",
+        &["read", "write"],
+        |_| true,
+        |read| {
+            let output = read.output();
+            let values = match (read.key(), output.as_list()) {
+                (Some(_), Some(values)) => values,
+                (None, Some([_, Value::List(values)])) => values,
+                _ => return Err(wrong_result(read, WANTED)),
+            };
+            let gap = values
+                .iter()
+                .skip_while(|value| value.is_nil())
+                .any(Value::is_nil);
+            Ok(gap.then(|| {
+                format!("read {output}: a subkey is visible without one that was written before it")
+            }))
+        },
+    )
 }

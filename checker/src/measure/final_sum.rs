@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::audit::{Audit, audit_some};
+use super::audit::{Audit, audit};
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, ProcessId, Value, Word};
 use crate::sort::ColdSort;
 use crate::verdict::Validity;
@@ -35,7 +35,7 @@ pub fn pn_counter(history: &History) -> Result<Audit, HistoryError> {
     let mut sums: FxHashMap<Word, Sums> = FxHashMap::default();
     let mut is_undecided = false;
     let is_final = final_reads(history);
-    let mut found = audit_some(history, "pn-counter", &["read", "add"], is_final, |read| {
+    let mut found = audit(history, "pn-counter", &["read", "add"], is_final, |read| {
         let (key, output) = (read.key_word(), read.output());
         let count = if output.is_nil() {
             0

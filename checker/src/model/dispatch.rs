@@ -3,18 +3,15 @@
 use super::{
     Bag, Builtin, Counter, Fifo, General, Guarded, Lock, Model, MultiRegister, RegisterRules, Registers, Set,
 };
-use crate::history::{History, Value};
-use crate::verdict::{CasFail, ModelName};
+use crate::history::History;
+use crate::verdict::ModelName;
 
 /// The model and settings against which a history is checked.
 #[derive(Clone, Debug)]
 pub(crate) struct ModelSettings {
     pub(crate) model: ModelName,
-    /// The initial value.
-    pub(crate) init: Value,
-    /// How to interpret a failed cas that has no error field.
-    pub(crate) cas_fail: CasFail,
-    pub(crate) counts_versions: bool,
+    /// The rules for registers. Other models take only the initial value from them.
+    pub(crate) rules: RegisterRules,
 }
 
 impl ModelSettings {
@@ -22,11 +19,7 @@ impl ModelSettings {
     pub(super) fn registers(&self) -> Registers {
         Registers {
             name: self.model.as_str(),
-            rules: Guarded::new(RegisterRules {
-                init: self.init.clone(),
-                cas_fail: self.cas_fail,
-                counts_versions: self.counts_versions,
-            }),
+            rules: Guarded::new(self.rules.clone()),
         }
     }
 }
@@ -56,14 +49,17 @@ pub(crate) fn with_domain<W: WithDomain>(
 ) -> Result<W::Output, String> {
     Ok(match by.model {
         ModelName::Register | ModelName::CasRegister | ModelName::Kv => what.registers(&by.registers()),
-        ModelName::Set => what.general(&Set::domain(&by.init)?.map(Builtin::Set), false),
-        ModelName::Counter => what.general(&Counter::domain(&by.init)?.map(Builtin::Counter), false),
-        ModelName::Lock => what.general(&Lock::domain(&by.init).map(Builtin::Lock), false),
-        ModelName::Queue if is_bag(history) => what.general(&Bag::domain(&by.init)?.map(Builtin::Bag), false),
-        ModelName::Queue => what.general(&Fifo::domain(&by.init)?.map(Builtin::Fifo), false),
-        ModelName::MultiRegister => {
-            what.general(&MultiRegister::domain(&by.init).map(Builtin::MultiRegister), true)
+        ModelName::Set => what.general(&Set::domain(&by.rules.init)?.map(Builtin::Set), false),
+        ModelName::Counter => what.general(&Counter::domain(&by.rules.init)?.map(Builtin::Counter), false),
+        ModelName::Lock => what.general(&Lock::domain(&by.rules.init).map(Builtin::Lock), false),
+        ModelName::Queue if is_bag(history) => {
+            what.general(&Bag::domain(&by.rules.init)?.map(Builtin::Bag), false)
         }
+        ModelName::Queue => what.general(&Fifo::domain(&by.rules.init)?.map(Builtin::Fifo), false),
+        ModelName::MultiRegister => what.general(
+            &MultiRegister::domain(&by.rules.init).map(Builtin::MultiRegister),
+            true,
+        ),
         ModelName::BrokerQueue | ModelName::KafkaLog | ModelName::TotalQueue | ModelName::UniqueIds => {
             return Err("it has no order of operations to search; use `checker check` without -c".to_owned());
         }

@@ -97,14 +97,7 @@ impl<M: Model> Domain for General<M> {
                     Observed::Ok(result, _) => format!("{} -> {result}", call.input),
                     Observed::Mismatch(_) | Observed::Unknown => call.input.to_string(),
                 };
-                return Err((
-                    operation.id(),
-                    Flaw::WrongValue {
-                        f: call.f.to_string(),
-                        wanted,
-                        found,
-                    },
-                ));
+                return Err((operation.id(), Flaw::wrong_value(&call.f, wanted, found)));
             }
         }
         Ok(())

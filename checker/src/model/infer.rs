@@ -6,7 +6,7 @@ use thiserror::Error;
 use super::dispatch::ModelSettings;
 use super::domain::Registers;
 use super::init::choose_init;
-use super::register::Function;
+use super::register::{Function, RegisterRules};
 use crate::history::{COUNTED_VERSIONS, History, HistoryError, Operation, Value, Word};
 use crate::verdict::{CasFail, CheckOptions, ModelName};
 
@@ -230,12 +230,12 @@ fn steps(value: &Value) -> impl Iterator<Item = (&str, &Value, &Value)> {
 
 /// Resolves the initial value and cas setting of a check, with defaults for what the options and header omit.
 pub(crate) fn model_settings(history: &History, options: &CheckOptions, model: ModelName) -> ModelSettings {
-    ModelSettings {
-        model,
+    let rules = RegisterRules {
         init: choose_init(history, options, model).value,
         cas_fail: options.cas_fail.unwrap_or(CasFail::Noop),
         counts_versions: history.header().other.get(COUNTED_VERSIONS) == Some(&true.into()),
-    }
+    };
+    ModelSettings { model, rules }
 }
 
 /// The register domain for a history.

@@ -23,7 +23,8 @@ pub(crate) struct RegisterRules {
 pub(crate) const FUNCTIONS: &str = "get (read), set (write, put), cas (compare-and-set), append, delete";
 
 /// A function of the register.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Function {
     Get,
     Set,
@@ -88,15 +89,8 @@ pub(crate) fn register_call(
     };
     // A failed operation had no effect, even if its completion lies beyond the end of the checked prefix.
     let did_nothing = result == Observed::Unknown && operation.outcome() == Outcome::Fail;
-    let name = match function {
-        Function::Get => "get",
-        Function::Set => "set",
-        Function::Cas => "cas",
-        Function::Append => "append",
-        Function::Delete => "delete",
-    };
     Ok((!did_nothing).then(|| Invocation {
-        f: Name::from(name),
+        f: Name::from(<&str>::from(function)),
         input,
         asked_rev,
         result,

@@ -8,11 +8,12 @@ mod online;
 mod whole;
 
 use std::io::Read;
-use std::path::Path;
 
 use crate::history::{Builder, Event, Flaw, Form, Header, HistoryError, Nanos, Place, Value};
 use crate::model::{CheckError, model_of};
-use crate::read::{Clock, JsonLines, Shape, Sink, Source, event_of, malformed, name_of, nothing, unreadable};
+use crate::read::{
+    Clock, JsonLines, ReadOptions, Shape, Sink, Source, event_of, malformed, nothing, unreadable,
+};
 use crate::verdict::{Analysis, CheckOptions, Limit, ModelName, Verdict};
 use online::Online;
 use whole::{Unwatched, Whole};
@@ -101,19 +102,6 @@ impl Monitor {
         Monitor::named(header, options, None)
     }
 
-    /// Creates a monitor for a file that is being written. Pass its lines to [`Monitor::push_line`]; errors
-    /// include `name` and the line number.
-    ///
-    /// # Errors
-    /// Those of [`Monitor::new`].
-    pub fn of_file(
-        name: impl Into<String>,
-        header: &Header,
-        options: &CheckOptions,
-    ) -> Result<Monitor, CheckError> {
-        Monitor::named(header, options, Some(name.into()))
-    }
-
     /// Creates a monitor that checks after every event, for any model and without a time limit.
     #[cfg(test)]
     pub(crate) fn looking_always(header: &Header, options: &CheckOptions) -> Result<Monitor, CheckError> {
@@ -124,7 +112,15 @@ impl Monitor {
         Ok(monitor)
     }
 
-    fn named(header: &Header, options: &CheckOptions, name: Option<String>) -> Result<Monitor, CheckError> {
+    /// Like [`Monitor::new`]. Errors include `name`, the file whose lines go to [`Monitor::push_line`].
+    ///
+    /// # Errors
+    /// Those of [`Monitor::new`].
+    pub fn named(
+        header: &Header,
+        options: &CheckOptions,
+        name: Option<String>,
+    ) -> Result<Monitor, CheckError> {
         let mut header = header.clone();
         // Set the model here, so that the events it does not accept are rejected as they arrive.
         if let Some(model) = options.model {
@@ -153,40 +149,41 @@ impl Monitor {
         })
     }
 
-    /// Checks a file in Ordeal's format while reading it, using no more memory than a monitor. `-` is
-    /// standard input. Reading stops at the first violation.
+    /// Checks a history in Ordeal's format while reading it, using no more memory than a monitor. Reading stops at the
+    /// first violation. `name` is used in error messages, and `options` gives the options for the history's header.
     ///
     /// # Errors
-    /// Read errors and those of [`check`](crate::check()). Other formats cannot be streamed, because their
-    /// events may be out of order in the file.
-    pub fn stream(path: impl AsRef<Path>, options: &CheckOptions) -> Result<Analysis, CheckError> {
-        Monitor::stream_with(path, |_| Ok(options.clone()))
-    }
-
-    /// Like [`Monitor::stream`], with options computed from the history's header.
-    ///
-    /// # Errors
-    /// Those of [`Monitor::stream`], and that of `options`.
-    pub fn stream_with(
-        path: impl AsRef<Path>,
-        options: impl FnOnce(&Header) -> Result<CheckOptions, CheckError>,
-    ) -> Result<Analysis, CheckError> {
-        let name = name_of(path.as_ref());
-        let source = Source::open(path.as_ref()).map_err(|error| unreadable(Some(&name), error))?;
-        stream(source, Some(name), options)
-    }
-
-    /// Like [`Monitor::stream`], for any reader. `name` is used in error messages.
-    ///
-    /// # Errors
-    /// Those of [`Monitor::stream`].
-    pub fn stream_from(
+    /// Read errors, and those of `options` and [`check`](crate::check()). Other formats cannot be streamed, because
+    /// their events may be out of order in the file.
+    pub fn stream(
         from: impl Read + Send,
         name: Option<String>,
-        options: &CheckOptions,
+        options: impl FnOnce(&Header) -> Result<CheckOptions, CheckError>,
     ) -> Result<Analysis, CheckError> {
-        let source = Source::new(from).map_err(|error| unreadable(name.as_deref(), error))?;
-        stream(source, name, |_| Ok(options.clone()))
+        let source = Source::new(from, &ReadOptions::default());
+        let mut source = source.map_err(|error| unreadable(name.as_deref(), error))?;
+        match Shape::of_source(&mut source, name.as_deref())? {
+            Shape::JsonLines => {}
+            Shape::Empty => return Err(nothing(name.as_deref()).into()),
+            _ => {
+                let flaw =
+                    Flaw::Syntax("only JSON Lines can be streamed; use `checker convert` first".to_owned());
+                return Err(malformed(name.as_deref(), 1, flaw).into());
+            }
+        }
+        let mut lines = JsonLines::new(source, name.clone());
+        let header = lines.header()?.unwrap_or_default();
+        let mut monitor = Monitor::named(&header, &options(&header)?, name)?;
+        match &mut monitor.held {
+            Held::Online(online) => {
+                lines.feed(online.as_mut())?;
+                if online.violated().is_none() && online.is_over() {
+                    return monitor.give_up();
+                }
+            }
+            Held::Whole(whole) => lines.feed(&mut Unwatched(whole))?,
+        }
+        monitor.finish()
     }
 
     /// Adds the next event and returns the current status.
@@ -336,35 +333,6 @@ fn or_noticed(analysis: Analysis, noticed: Option<Analysis>) -> Analysis {
         (Verdict::Unknown(_), Some(noticed)) => noticed,
         _ => analysis,
     }
-}
-
-fn stream(
-    mut source: Source<'_>,
-    name: Option<String>,
-    options: impl FnOnce(&Header) -> Result<CheckOptions, CheckError>,
-) -> Result<Analysis, CheckError> {
-    match Shape::of_source(&mut source, name.as_deref())? {
-        Shape::JsonLines => {}
-        Shape::Empty => return Err(nothing(name.as_deref()).into()),
-        _ => {
-            let flaw =
-                Flaw::Syntax("only JSON Lines can be streamed; use `checker convert` first".to_owned());
-            return Err(malformed(name.as_deref(), 1, flaw).into());
-        }
-    }
-    let mut lines = JsonLines::new(source, name.clone());
-    let header = lines.header()?.unwrap_or_default();
-    let mut monitor = Monitor::named(&header, &options(&header)?, name)?;
-    match &mut monitor.held {
-        Held::Online(online) => {
-            lines.feed(online.as_mut())?;
-            if online.violated().is_none() && online.is_over() {
-                return monitor.give_up();
-            }
-        }
-        Held::Whole(whole) => lines.feed(&mut Unwatched(whole))?,
-    }
-    monitor.finish()
 }
 
 #[cfg(test)]

@@ -216,20 +216,15 @@ impl Whole {
             ..Stand::default()
         };
         Ok(Analysis {
-            verdict: Verdict::Unknown(limit(stand)),
             question: match model.is_transactional() || model.is_broker() {
                 true => Asked::Transactions,
                 false => Asked::Linearizable,
             },
-            consistency_models: Vec::new(),
-            model: model.to_string(),
             init: choose_init(&history, options, model).value,
-            init_guessed: false,
-            operations: history.len(),
             subhistories: 0,
             streamed: true,
-            illegal_keys: Vec::new(),
             elapsed: self.turns.begun.elapsed(),
+            ..Analysis::new(Verdict::Unknown(limit(stand)), model.as_str(), history.len())
         })
     }
 }

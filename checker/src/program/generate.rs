@@ -1,6 +1,6 @@
 //! Fetches the operations that a program generates.
 
-use super::process::{Request, field};
+use super::process::Request;
 use super::{Offer, Program, ProgramError};
 use crate::history::Value;
 
@@ -54,12 +54,12 @@ impl Program {
             return Err(request.refuse("there are more operations than \"count\"", &response));
         }
         let parse = |operation: &Value| {
-            let f = field(operation, "f").and_then(Value::as_str);
+            let f = operation.field("f").and_then(Value::as_str);
             let f = f.filter(|f| self.greeting.functions.iter().any(|known| known == f));
             let f = f.ok_or_else(|| {
                 request.refuse("\"f\" must be one of the program's \"functions\"", operation)
             })?;
-            let key = match field(operation, "key") {
+            let key = match operation.field("key") {
                 None | Some(Value::Nil) => None,
                 Some(Value::Str(key)) => Some(key.to_string()),
                 Some(_) => return Err(request.refuse("\"key\" must be a string or null", operation)),
@@ -67,7 +67,7 @@ impl Program {
             Ok(Generated {
                 f: f.to_owned(),
                 key,
-                value: field(operation, "value").cloned().unwrap_or_default(),
+                value: operation.field("value").cloned().unwrap_or_default(),
             })
         };
         operations.iter().map(parse).collect()

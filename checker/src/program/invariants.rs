@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::process::{Request, field};
+use super::process::Request;
 use super::violation::{Violation, counted};
 use super::{Offer, Program, ProgramError};
 use crate::explain::{own_terms, reported};
@@ -60,7 +60,7 @@ fn request(history: &History) -> Request {
 }
 
 fn parse(request: &Request, violation: &Value, history: &History) -> Result<Violation, ProgramError> {
-    let message = field(violation, "message").and_then(Value::as_str);
+    let message = violation.field("message").and_then(Value::as_str);
     let message = message.ok_or_else(|| request.refuse("\"message\" must be a string", violation))?;
     let id = |id: &Value| {
         let id = id.as_int().and_then(|id| u32::try_from(id).ok());

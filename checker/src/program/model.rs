@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use rustc_hash::FxHashMap;
 
-use super::process::{Request, field};
+use super::process::Request;
 use super::{Offer, Program, ProgramError};
 use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
 use crate::model::{Domain, General, Guarded, Invocation, Model, ModelFailure, Observed};
@@ -115,7 +115,7 @@ fn init_request() -> Request {
 }
 
 fn initial_state(response: &Value) -> Result<Value, ProgramError> {
-    let state = field(response, "state").cloned();
+    let state = response.field("state").cloned();
     state.ok_or_else(|| init_request().refuse("\"state\" is missing", response))
 }
 
@@ -164,7 +164,8 @@ impl<'p> Cache<'p> {
             .collect();
         states.sort_unstable();
         states.dedup();
-        let reason = field(response, "reason")
+        let reason = response
+            .field("reason")
             .and_then(Value::as_str)
             .map(str::to_owned);
         Ok(Step { states, reason })
@@ -267,9 +268,7 @@ impl<'p> Cache<'p> {
         }
         let request = Request(format!(r#""f":"describe","state":{state}"#));
         let response = self.program.first.call(&request)?;
-        let text = field(&response, "text")
-            .and_then(Value::as_str)
-            .map(str::to_owned);
+        let text = response.field("text").and_then(Value::as_str).map(str::to_owned);
         text.ok_or_else(|| request.refuse("\"text\" must be a string", &response))
     }
 }

@@ -1,17 +1,16 @@
 //! One process of a program: requests and responses as JSON lines, with a timeout.
 
-use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, fs, thread};
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use tempfile::TempDir;
 
 use super::error::{ProgramError, shortened};
 use crate::history::Value;
@@ -41,7 +40,7 @@ impl Request {
 
     /// A field of the response that must be a list, or `null`, which is how Go encodes an empty one.
     pub(super) fn list<'a>(&self, response: &'a Value, name: &str) -> Result<&'a [Value], ProgramError> {
-        let list = field(response, name).and_then(|value| match value {
+        let list = response.field(name).and_then(|value| match value {
             Value::Nil => Some(&[][..]),
             other => other.as_list(),
         });
@@ -56,12 +55,6 @@ impl Request {
             second: shortened(second),
         }
     }
-}
-
-/// A field of a JSON object.
-pub(super) fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
-    let mut entries = object.as_map()?.iter();
-    entries.find_map(|(key, value)| (key.as_str() == Some(name)).then_some(value))
 }
 
 pub(super) struct Process {
@@ -87,7 +80,7 @@ impl Process {
         };
         // The helper's folder is deleted when this function returns. That is safe, because a Python program has
         // imported the helper by the time it sends its greeting.
-        let _helper = PythonHelper::offer_to(&mut command);
+        let _helper = offer_python_helper(&mut command);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().map_err(unstarted)?;
         let mut process = Process {
@@ -128,10 +121,10 @@ impl Process {
         let refuse = |problem: &str| ProgramError::protocol(&request.awaited(), problem, &line);
         let response = Value::from_json(&line)
             .map_err(|problem| refuse(&format!("{problem} (write logs to standard error)")))?;
-        if field(&response, "id") != Some(&Value::Int(id)) {
+        if response.field("id") != Some(&Value::Int(id)) {
             return Err(refuse(&format!("expected an object whose \"id\" is {id}")));
         }
-        match field(&response, "error").filter(|error| !error.is_nil()) {
+        match response.field("error").filter(|error| !error.is_nil()) {
             None => Ok(response),
             Some(error) => Err(ProgramError::Failed {
                 request: request.quoted(),
@@ -227,33 +220,24 @@ impl Drop for Process {
     }
 }
 
-/// A temporary folder with the Python helper.
-struct PythonHelper(PathBuf);
-
-impl PythonHelper {
+/// Appends a temporary folder with the Python helper to the command's `PYTHONPATH`. A failure is not an error, since
+/// most programs can do without, and Python itself reports a missing module.
+fn offer_python_helper(command: &mut Command) -> Option<TempDir> {
     const SOURCE: &str = include_str!("../../../clients/python/ordeal_workload.py");
-
-    /// Appends the helper to the command's `PYTHONPATH`. A failure is not an error, since most programs can do
-    /// without, and Python itself reports a missing module.
-    fn offer_to(command: &mut Command) -> Option<PythonHelper> {
-        let unique = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), std::process::id());
-        let folder = env::temp_dir().join(format!("ordeal-helper-{unique:x}"));
-        DirBuilder::new().mode(0o700).create(&folder).ok()?;
-        let helper = PythonHelper(folder);
-        fs::write(helper.0.join("ordeal_workload.py"), Self::SOURCE).ok()?;
-        let before = match command.get_envs().find(|(name, _)| *name == "PYTHONPATH") {
-            Some((_, value)) => value.map(ToOwned::to_owned),
-            None => env::var_os("PYTHONPATH"),
-        };
-        let paths = before.iter().flat_map(env::split_paths).chain([helper.0.clone()]);
-        command.env("PYTHONPATH", env::join_paths(paths).ok()?);
-        Some(helper)
-    }
-}
-
-impl Drop for PythonHelper {
-    fn drop(&mut self) {
-        // A leftover temporary folder does no harm.
-        let _ = fs::remove_dir_all(&self.0);
-    }
+    let folder = tempfile::Builder::new()
+        .prefix("ordeal-helper-")
+        .permissions(fs::Permissions::from_mode(0o700))
+        .tempdir()
+        .ok()?;
+    fs::write(folder.path().join("ordeal_workload.py"), SOURCE).ok()?;
+    let before = match command.get_envs().find(|(name, _)| *name == "PYTHONPATH") {
+        Some((_, value)) => value.map(ToOwned::to_owned),
+        None => env::var_os("PYTHONPATH"),
+    };
+    let paths = before
+        .iter()
+        .flat_map(env::split_paths)
+        .chain([folder.path().to_owned()]);
+    command.env("PYTHONPATH", env::join_paths(paths).ok()?);
+    Some(folder)
 }

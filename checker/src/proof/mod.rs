@@ -44,6 +44,17 @@ pub enum ProofError {
     History(#[from] CheckError),
 }
 
+/// The consistency model that results must be about, where [`CheckOptions`] cannot name it.
+#[derive(Clone, Copy, Debug)]
+pub enum Required<'a> {
+    /// The one that the results record.
+    Any,
+    /// These rules, or any if there are none.
+    Rules(&'a [Visibility]),
+    /// Eventual consistency with this limit.
+    Eventual(Eventual),
+}
+
 /// Verifies a results file against a history.
 ///
 /// `results` is the text of a file written by `checker check --json` or by a run. If it covers several
@@ -54,21 +65,20 @@ pub enum ProofError {
 ///
 /// # Errors
 /// [`ProofError`] if `results` cannot be parsed, or the history cannot be checked with these options.
-pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Result<Proof, ProofError> {
-    verify_under(results, history, options, &[])
-}
-
-/// Like [`verify`], and requires that the results are about the `wanted` rules, if there are any.
-///
-/// # Errors
-/// As [`verify`].
-pub fn verify_under(
+pub fn verify(
     results: &str,
     history: &History,
     options: &CheckOptions,
-    wanted: &[Visibility],
+    required: Required<'_>,
 ) -> Result<Proof, ProofError> {
     let claim = Claim::read(results, history.file())?;
+    let wanted = match required {
+        Required::Eventual(promise) if claim.eventual(history) != Some(promise) => {
+            return Ok(Fault::new("consistency_models", NOT_REQUESTED).into());
+        }
+        Required::Rules(rules) => rules,
+        Required::Any | Required::Eventual(_) => &[],
+    };
     if let ClaimedVerdict::Other(question) = &claim.verdict {
         let why = format!(
             "results of {question} contain no proof; repeat the check with `checker check --checker`"
@@ -111,22 +121,6 @@ pub fn verify_under(
     })
 }
 
-/// Like [`verify`], and requires that the results are about the `wanted` promise.
-///
-/// # Errors
-/// As [`verify`].
-pub fn verify_eventual(
-    results: &str,
-    history: &History,
-    options: &CheckOptions,
-    wanted: Eventual,
-) -> Result<Proof, ProofError> {
-    match Claim::read(results, history.file())?.eventual(history) == Some(wanted) {
-        true => verify(results, history, options),
-        false => Ok(Fault::new("consistency_models", NOT_REQUESTED).into()),
-    }
-}
-
 /// Verifies the results of a program against the `violation` that its invariants report. Returns `None` if the
 /// program's model must decide.
 pub(crate) fn verify_invariants(
@@ -164,7 +158,7 @@ fn of_operations(
     model: ModelName,
 ) -> Result<Proof, ProofError> {
     let mut by = model_settings(history, options, model);
-    by.init = claim.init(history, options, model);
+    by.rules.init = claim.init(history, options, model);
     let answers = |asked: Asked| {
         let question = Question {
             claim,

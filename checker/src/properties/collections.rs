@@ -282,6 +282,7 @@ fn agrees<D: Compile>(domain: &D, history: &History, may_be_undecided: bool) -> 
         &serde_json::to_string(&analysis).expect("JSON"),
         history,
         &options,
+        crate::Required::Any,
     ) {
         Ok(Proof::Holds { .. }) => Ok(legal),
         Ok(Proof::Undecided(_)) if history.len() > SMALL => Ok(legal),
@@ -395,6 +396,7 @@ fn long_histories_get_verdicts_that_verify() {
                 &serde_json::to_string(&analysis).expect("JSON"),
                 &history,
                 &options,
+                crate::Required::Any,
             );
             assert!(matches!(proof, Ok(Proof::Holds { .. })), "{context}: {proof:?}");
         }

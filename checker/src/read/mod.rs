@@ -2,7 +2,6 @@
 
 mod atom;
 mod edn;
-mod encoding;
 mod folder;
 mod ignored;
 mod jepsen_log;
@@ -14,12 +13,12 @@ mod renames;
 mod source;
 mod stamp;
 
+use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use crate::history::{Flaw, History, HistoryError, Place, Value, available};
+use crate::history::{Flaw, History, HistoryError, Place, Value};
 use ignored::Ignored;
-use source::STANDARD_INPUT;
 
 pub(crate) use edn::KEYS_IN_VALUES;
 pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
@@ -31,7 +30,27 @@ pub(crate) use source::Source;
 pub struct ReadOptions {
     /// Whether the values of an EDN history are pairs of a key and a value.
     pub tuples: Tuples,
+    /// The function names to replace while reading, as given by `--rename`.
+    pub renames: Renames,
+    /// Stop reading, with [`Flaw::MemoryLimit`], when the history takes more than this many bytes.
+    pub memory_limit: Option<u64>,
+    /// Whether to use the reading rules of releases before 0.6, in order to verify a proof that such a release stored.
+    /// Those releases took the error "not found" to mean a missing key. They ignored the version of a put, booleans
+    /// that Go's `omitempty` had left out, and synonyms of the field `process`.
+    pub is_legacy: bool,
+    /// Whether the file is one of several that are merged. If so, it is accepted even if none of its operations has
+    /// completed.
+    pub is_part: bool,
 }
+
+impl ReadOptions {
+    fn memory(&self) -> u64 {
+        self.memory_limit.unwrap_or(u64::MAX).max(limits::LEAST_MEMORY)
+    }
+}
+
+/// The path that stands for standard input.
+const STANDARD_INPUT: &str = "-";
 
 /// How to interpret a two-element value in a history without keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,20 +63,6 @@ pub enum Tuples {
     Independent,
 }
 
-/// How a command reads a file.
-#[derive(Clone, Debug, Default)]
-pub struct ReadMode {
-    /// The function names to replace while reading, as given by `--rename`.
-    pub renames: Renames,
-    /// Whether to use the reading rules of releases before 0.6, in order to verify a proof that such a release stored.
-    /// Those releases took the error "not found" to mean a missing key. They ignored the version of a put, booleans
-    /// that Go's `omitempty` had left out, and synonyms of the field `process`.
-    pub is_legacy: bool,
-    /// Whether the file is one of several that are merged. If so, it is accepted even if none of its operations has
-    /// completed.
-    pub is_part: bool,
-}
-
 impl History {
     /// Reads a file of any format: JSON Lines, EDN, a JSON array, `jepsen.log`, `history.txt`, or records with call and
     /// return times as JSON or CSV. It may be compressed with gzip or zstd. A folder stands for the history of the run
@@ -67,37 +72,8 @@ impl History {
     /// [`HistoryError::Unreadable`] if there is no such file, [`HistoryError::Malformed`] with the line if it is
     /// not a history.
     pub fn open(path: impl AsRef<Path>, options: &ReadOptions) -> Result<History, HistoryError> {
-        History::open_within(path, options, Some(u64::MAX))
-    }
-
-    /// Like [`History::open`], but stops when the history takes more than `memory_limit` bytes. `None` stands for the
-    /// default of [`CheckOptions::memory_limit`](crate::CheckOptions::memory_limit).
-    ///
-    /// # Errors
-    /// Those of [`History::open`], with [`Flaw::MemoryLimit`] if the limit was reached.
-    pub fn open_within(
-        path: impl AsRef<Path>,
-        options: &ReadOptions,
-        memory_limit: Option<u64>,
-    ) -> Result<History, HistoryError> {
-        History::open_renamed(path, options, memory_limit, &Renames::default())
-    }
-
-    /// Like [`History::open_within`], but renames functions while reading.
-    ///
-    /// # Errors
-    /// Those of [`History::open_within`].
-    pub fn open_renamed(
-        path: impl AsRef<Path>,
-        options: &ReadOptions,
-        memory_limit: Option<u64>,
-        renames: &Renames,
-    ) -> Result<History, HistoryError> {
-        let mode = ReadMode {
-            renames: renames.clone(),
-            ..ReadMode::default()
-        };
-        open_in_mode(path.as_ref(), options, memory_limit, mode)
+        let (from, name) = open_input(path.as_ref())?;
+        History::read_from(from, Some(name), options)
     }
 
     /// The file that [`History::open`] reads: the path itself, or the history in a run folder or results directory of
@@ -110,7 +86,7 @@ impl History {
         if path.as_os_str() == STANDARD_INPUT {
             return Ok(path.to_owned());
         }
-        folder::locate(path).map_err(|error| unreadable(Some(&name_of(path)), error))
+        folder::locate(path).map_err(|error| unreadable(Some(&path.to_string_lossy()), error))
     }
 
     /// Reads a history from memory; `name` is what error messages call it.
@@ -131,59 +107,21 @@ impl History {
         name: Option<String>,
         options: &ReadOptions,
     ) -> Result<History, HistoryError> {
-        let source = Source::new(from).map_err(|error| unreadable(name.as_deref(), error))?;
-        from_source(source, name, options)
-    }
-}
-
-/// Like [`History::open_renamed`], but takes a whole [`ReadMode`] instead of only the renames.
-///
-/// # Errors
-/// Those of [`History::open_within`].
-pub fn open_in_mode(
-    path: &Path,
-    options: &ReadOptions,
-    memory_limit: Option<u64>,
-    mode: ReadMode,
-) -> Result<History, HistoryError> {
-    let path = History::locate(path)?;
-    let name = name_of(&path);
-    let mut source = Source::open(&path).map_err(|error| unreadable(Some(&name), error))?;
-    let memory_limit = memory_limit.or_else(available).unwrap_or(u64::MAX);
-    source.memory_limit = memory_limit.max(limits::LEAST_MEMORY);
-    source.mode = mode;
-    from_source(source, Some(name), options)
-}
-
-/// A file's name in error messages.
-pub(crate) fn name_of(path: &Path) -> String {
-    if path.as_os_str() == STANDARD_INPUT {
-        "standard input".to_owned()
-    } else {
-        path.display().to_string()
-    }
-}
-
-fn from_source(
-    mut source: Source<'_>,
-    name: Option<String>,
-    options: &ReadOptions,
-) -> Result<History, HistoryError> {
-    let shape = Shape::of_source(&mut source, name.as_deref())?;
-    let mode = source.mode.clone();
-    let keyed = |first: &[u8]| match shape {
-        Shape::Edn => edn::is_keyed(first, &mode),
-        Shape::JepsenLog => jepsen_log::is_keyed(first, &mode.renames),
-        _ => false,
-    };
-    let first = source.peek(LOOKED_AT);
-    let tuples = match options.tuples {
-        Tuples::Values if keyed(first.map_err(|error| unreadable(name.as_deref(), error))?) => {
-            Tuples::Independent
-        }
-        other => other,
-    };
-    let mut history = match shape {
+        let mut source = Source::new(from, options).map_err(|error| unreadable(name.as_deref(), error))?;
+        let shape = Shape::of_source(&mut source, name.as_deref())?;
+        let keyed = |first: &[u8]| match shape {
+            Shape::Edn => edn::is_keyed(first, options),
+            Shape::JepsenLog => jepsen_log::is_keyed(first, &options.renames),
+            _ => false,
+        };
+        let first = source.peek(LOOKED_AT);
+        let tuples = match options.tuples {
+            Tuples::Values if keyed(first.map_err(|error| unreadable(name.as_deref(), error))?) => {
+                Tuples::Independent
+            }
+            other => other,
+        };
+        let mut history = match shape {
         Shape::Empty => Err(nothing(name.as_deref())),
         Shape::JsonLines => jsonl::read(source, name),
         Shape::Edn => edn::read(source, name, tuples),
@@ -194,18 +132,35 @@ fn from_source(
             name.as_deref(),
             1,
             Flaw::Syntax(
-                "unknown format; expected JSON, EDN, jepsen.log, history.txt or CSV with a header".to_owned(),
+                "unknown format; expected JSON, EDN, jepsen.log, history.txt or CSV with a header, in UTF-8 or in \
+                 UTF-16 with a byte order mark, and compressed only with gzip or zstd"
+                    .to_owned(),
             ),
         )),
     }?;
-    history.is_legacy = mode.is_legacy;
-    if history.header.model.is_none() && !history.other.is_empty() {
-        history.notes.extend(Ignored::of_events(&history).note());
+        history.is_legacy = options.is_legacy;
+        if history.header.model.is_none() && !history.other.is_empty() {
+            history.notes.extend(Ignored::of_events(&history).note());
+        }
+        match options.tuples == Tuples::Independent && history.has_pairs() || history.is_independent() {
+            true => history.split_pairs(),
+            false => Ok(history),
+        }
     }
-    match options.tuples == Tuples::Independent && history.has_pairs() || history.is_independent() {
-        true => history.split_pairs(),
-        false => Ok(history),
+}
+
+/// Opens a file, the history in a run's folder, or standard input for `-`. Also returns its name for messages.
+///
+/// # Errors
+/// [`HistoryError::Unreadable`] if there is no such file.
+pub fn open_input(path: &Path) -> Result<(Box<dyn Read + Send>, String), HistoryError> {
+    if path.as_os_str() == STANDARD_INPUT {
+        return Ok((Box::new(io::stdin()), "standard input".to_owned()));
     }
+    let path = History::locate(path)?;
+    let name = path.display().to_string();
+    let file = File::open(path).map_err(|error| unreadable(Some(&name), error))?;
+    Ok((Box::new(file), name))
 }
 
 /// The error for empty input. A failed download or a run that never started must not pass as a valid history.
@@ -250,11 +205,8 @@ pub(crate) enum Shape {
 }
 
 impl Shape {
-    /// Detects the format of a source, and sets it to decode to UTF-8 without a byte order mark.
+    /// Detects the format of a source.
     pub(crate) fn of_source(source: &mut Source<'_>, name: Option<&str>) -> Result<Shape, HistoryError> {
-        source
-            .decode(LOOKED_AT)
-            .map_err(|error| unreadable(name, error))?;
         let first = source.peek(LOOKED_AT).map_err(|error| unreadable(name, error))?;
         Ok(Shape::of(first))
     }
@@ -267,7 +219,9 @@ impl Shape {
             return Shape::Empty;
         };
         let is_bracketed = matches!(first, b'{' | b'[' | b'(' | b';' | b'#' | b'^');
-        if is_bracketed && records::begins_with_record(text) {
+        if first_line.contains(&0) {
+            Shape::Other
+        } else if is_bracketed && records::begins_with_record(text) {
             Shape::Records
         } else if edn::parser::Parser::new(text).is_at_wrapper() {
             Shape::Edn
@@ -301,6 +255,7 @@ fn is_json_line(line: &[u8]) -> bool {
         && !line.windows(9).any(has_keyword)
 }
 
+#[cold]
 pub(crate) fn malformed(name: Option<&str>, line: u64, flaw: Flaw) -> HistoryError {
     HistoryError::Malformed {
         place: Place {

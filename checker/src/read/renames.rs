@@ -10,17 +10,15 @@ use std::str::FromStr;
 pub struct Renames(Vec<(String, String)>);
 
 impl Renames {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// The new name of a function, if it has one.
+    #[inline]
     pub(super) fn get(&self, f: &str) -> Option<&str> {
         let (_, new) = self.0.iter().find(|(old, _)| old.eq_ignore_ascii_case(f))?;
         Some(new)
     }
 
     /// The name that a function is checked under.
+    #[inline]
     pub(super) fn apply<'a>(&'a self, f: &'a str) -> &'a str {
         self.get(f).unwrap_or(f)
     }

@@ -1,33 +1,26 @@
-//! Input from a file, standard input or memory, with gzip and zstd detected and decompressed.
+//! The text of a history, decompressed and decoded.
 //!
 //! Nothing is decompressed ahead of its use, and the result is UTF-8 with line feeds, however the file was saved.
 
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-use super::encoding::{self, Encoding};
 use super::limits::{ALWAYS_EXPANDED, MOST_EXPANSION};
-use super::{ReadMode, folder};
+use super::{LOOKED_AT, ReadOptions};
 
-/// The path that stands for standard input.
-pub(crate) const STANDARD_INPUT: &str = "-";
-
-/// The decompressed bytes of a history.
+/// The text of a history.
 pub(crate) struct Source<'a> {
     bytes: Box<dyn Read + Send + 'a>,
     /// Peeked bytes. Those from `at` on have not been read yet.
     head: Vec<u8>,
     at: usize,
-    /// The memory limit for the loaded history, in bytes.
-    pub(super) memory_limit: u64,
-    pub(super) mode: ReadMode,
+    pub(super) options: ReadOptions,
 }
 
 /// The size of the read buffer, in bytes.
@@ -38,19 +31,9 @@ const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// A skippable zstd frame begins with a byte from 0x50 to 0x5f, followed by these.
 const ZSTD_SKIPPED: [u8; 3] = [0x2a, 0x4d, 0x18];
 
-impl Source<'static> {
-    /// A file, the history in a run's folder, or standard input for `-`.
-    pub(crate) fn open(path: &Path) -> io::Result<Source<'static>> {
-        if path.as_os_str() == STANDARD_INPUT {
-            return Source::new(io::stdin());
-        }
-        Source::new(File::open(folder::locate(path)?)?)
-    }
-}
-
 impl<'a> Source<'a> {
-    /// Wraps a reader, and decompresses it if it is compressed.
-    pub(crate) fn new(mut bytes: impl Read + Send + 'a) -> io::Result<Source<'a>> {
+    /// Wraps a reader, decompresses it if it is compressed, and decodes it by its byte order mark.
+    pub(crate) fn new(mut bytes: impl Read + Send + 'a, options: &ReadOptions) -> io::Result<Source<'a>> {
         let mut first = Vec::with_capacity(ZSTD.len());
         bytes.by_ref().take(ZSTD.len() as u64).read_to_end(&mut first)?;
         let (gzip, zstd) = (first.starts_with(&GZIP), is_zstd(&first));
@@ -62,39 +45,26 @@ impl<'a> Source<'a> {
         } else {
             Box::new(whole)
         };
-        Ok(Source::plain(bytes))
+        // Without a UTF-16 mark, the decoder reads straight into its caller's buffer.
+        let text = DecodeReaderBytesBuilder::new()
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(bytes);
+        let mut source = Source::plain(text, options);
+        let first = source.peek(LOOKED_AT)?;
+        if memchr::memchr(b'\n', first).is_none() && first.contains(&b'\r') {
+            source = Source::plain(CarriageReturns(source), options);
+        }
+        Ok(source)
     }
 
-    fn plain(bytes: Box<dyn Read + Send + 'a>) -> Source<'a> {
+    fn plain(text: impl Read + Send + 'a, options: &ReadOptions) -> Source<'a> {
         Source {
-            bytes,
+            bytes: Box::new(text),
             head: Vec::new(),
             at: 0,
-            memory_limit: u64::MAX,
-            mode: ReadMode::default(),
+            options: options.clone(),
         }
-    }
-
-    /// Decodes the rest as UTF-8 without a byte order mark. If the first `count` bytes have carriage returns but no
-    /// line feeds, converts those too. An unsupported encoding or archive is an error that names it.
-    pub(super) fn decode(&mut self, count: usize) -> io::Result<()> {
-        let (encoding, mark) = Encoding::of(self.peek(count)?)?;
-        self.pass(mark);
-        if let Encoding::Utf16 { big_endian } = encoding {
-            self.filter(|bytes| Box::new(encoding::Utf16::new(bytes, big_endian)));
-        }
-        let first = self.peek(count)?;
-        if memchr::memchr(b'\n', first).is_none() && first.contains(&b'\r') {
-            self.filter(|bytes| Box::new(encoding::CarriageReturns(bytes)));
-        }
-        Ok(())
-    }
-
-    fn filter(&mut self, filter: impl FnOnce(Source<'a>) -> Box<dyn Read + Send + 'a>) {
-        let rest = std::mem::replace(self, Source::plain(Box::new(io::empty())));
-        self.memory_limit = rest.memory_limit;
-        self.mode = rest.mode.clone();
-        self.bytes = filter(rest);
     }
 
     /// Returns at least the next `count` bytes, or all that remain, without consuming them.
@@ -102,11 +72,6 @@ impl<'a> Source<'a> {
         let missing = count.saturating_sub(self.head.len() - self.at) as u64;
         self.bytes.by_ref().take(missing).read_to_end(&mut self.head)?;
         Ok(&self.head[self.at..])
-    }
-
-    /// Consumes peeked bytes.
-    fn pass(&mut self, count: usize) {
-        self.at += count.min(self.head.len() - self.at);
     }
 }
 
@@ -128,6 +93,19 @@ impl Read for Source<'_> {
 impl std::fmt::Debug for Source<'_> {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str("Source")
+    }
+}
+
+/// Reads carriage returns as line feeds, for the files of spreadsheets that end their lines with them.
+struct CarriageReturns<R>(R);
+
+impl<R: Read> Read for CarriageReturns<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(into)?;
+        for byte in into[..count].iter_mut().filter(|byte| **byte == b'\r') {
+            *byte = b'\n';
+        }
+        Ok(count)
     }
 }
 
@@ -269,7 +247,7 @@ mod tests {
 
     fn unpacked(bytes: &[u8]) -> io::Result<Vec<u8>> {
         let mut all = Vec::new();
-        Source::new(bytes)?.read_to_end(&mut all)?;
+        Source::new(bytes, &ReadOptions::default())?.read_to_end(&mut all)?;
         Ok(all)
     }
 

@@ -24,8 +24,8 @@ pub enum RenderError {
     },
 }
 
-/// The results of a check, ready to be drawn with their history.
-#[derive(Clone, Debug)]
+/// The results of a check, ready to be drawn with their history. The default has none.
+#[derive(Clone, Debug, Default)]
 pub struct Found {
     pub(super) valid: Option<Validity>,
     pub(super) model: Option<String>,
@@ -61,22 +61,6 @@ pub(super) struct Edge {
 }
 
 impl Found {
-    /// No results, so only the history is drawn.
-    pub fn nothing() -> Found {
-        Found {
-            valid: None,
-            model: None,
-            sentence: None,
-            anomaly: None,
-            key: None,
-            core: Vec::new(),
-            cycle: Vec::new(),
-            orders: Vec::new(),
-            last_index: None,
-            stuck: Vec::new(),
-        }
-    }
-
     /// The results of an analysis of this history.
     ///
     /// # Errors
@@ -123,7 +107,7 @@ impl Found {
                     .map(|order| order.order.into_iter().map(OpId).collect())
                     .collect()
             }),
-            ..Found::nothing()
+            ..Found::default()
         };
         let worst = results
             .anomalies

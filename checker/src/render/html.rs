@@ -45,7 +45,8 @@ struct Meta<'a> {
     illegal_from: Option<u64>,
 }
 
-pub(super) fn page(history: &History, found: &Found) -> String {
+/// Renders a history and its results as a self-contained HTML page.
+pub fn page(history: &History, found: &Found) -> String {
     let axis = Axis::of(history);
     let lanes = Lanes::of(history);
     let packed = pack(history, axis, &lanes, &points(history, &found.orders, axis));
@@ -56,7 +57,7 @@ pub(super) fn page(history: &History, found: &Found) -> String {
     });
     let meta = Meta {
         operations: history.len(),
-        axis: axis.name(),
+        axis: <&str>::from(axis),
         reach: reach(history, axis),
         functions: history.functions.iter().map(|f| &**f).collect(),
         texts: packed.texts,
@@ -290,7 +291,7 @@ mod tests {
             event(1, EventKind::Info, Value::from(hostile)),
         ];
         let history = History::from_events(Header::for_model("kv"), events).expect("valid");
-        let mut found = Found::nothing();
+        let mut found = Found::default();
         found.sentence = Some(hostile.to_owned());
         found.stuck = vec![hostile.to_owned()];
         let page = page(&history, &found);

@@ -15,16 +15,13 @@ mod pack;
 mod points;
 
 pub use found::{Found, RenderError};
+pub use html::page;
 
 use crate::history::{Event, Form, History, OpId};
 
-/// Renders a history and its results as a self-contained HTML page.
-pub fn page(history: &History, found: &Found) -> String {
-    html::page(history, found)
-}
-
 /// The horizontal axis.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 enum Axis {
     /// Nanoseconds of the run.
     Time,
@@ -37,13 +34,6 @@ impl Axis {
         match history.form() {
             Form::Ordeal => Axis::Time,
             Form::Edn | Form::KeyValueLog | Form::JepsenLog => Axis::Events,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Axis::Time => "time",
-            Axis::Events => "events",
         }
     }
 

@@ -483,7 +483,7 @@ fn the_search_agrees_with_every_order() {
         let expected = any_order(&history, &domain, &mut Vec::new(), &processes);
         let found = sequential(&history, &options).expect("judged");
         let results = serde_json::to_string(&found).expect("JSON");
-        let proof = crate::verify(&results, &history, &options).expect("a claim");
+        let proof = crate::verify(&results, &history, &options, crate::Required::Any).expect("a claim");
         assert!(matches!(proof, Proof::Holds { .. }), "seed {seed}: {proof:?}");
         match found.verdict {
             Verdict::Linearizable(witness) => {

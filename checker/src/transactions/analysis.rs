@@ -101,9 +101,7 @@ pub(super) const NOTHING_SUCCEEDED: &str =
 pub(super) struct Frame<'a> {
     pub(super) history: &'a History,
     pub(super) model: &'static str,
-    pub(super) expected: Vec<ConsistencyModel>,
-    /// Anomalies that are forbidden by name.
-    pub(super) named: &'a [AnomalyKind],
+    pub(super) options: &'a TransactionOptions,
     /// Kinds whose search was abandoned, so that they may be present although none was found.
     pub(super) given_up: Vec<AnomalyKind>,
     /// Why the history is inconclusive even if no anomaly was found.
@@ -120,14 +118,13 @@ impl<'a> Frame<'a> {
     pub(super) fn without_graph(
         history: &'a History,
         model: &'static str,
-        options: &TransactionOptions,
+        options: &'a TransactionOptions,
         budget: &WorkBudget,
     ) -> Frame<'a> {
         Frame {
             history,
             model,
-            expected: options.consistency_models.clone(),
-            named: &[],
+            options,
             given_up: Vec::new(),
             doubt: None,
             exhausted: options.ran_out(history, budget),
@@ -146,13 +143,9 @@ impl TransactionAnalysis {
         describe: impl Fn(OpId) -> String,
     ) -> TransactionAnalysis {
         let kinds = findings.kinds();
-        let visibility = Visibility::required_by(frame.model, &frame.expected);
+        let visibility = Visibility::required_by(frame.model, &frame.options.consistency_models);
         let breaks_rule = |kind| kind == Visibility::KIND && visibility.is_some();
-        let forbidden = |kind: AnomalyKind| {
-            breaks_rule(kind)
-                || frame.expected.iter().any(|model| model.forbids(kind))
-                || frame.named.iter().any(|&named| kind.implies(named))
-        };
+        let forbidden = |kind| breaks_rule(kind) || frame.options.forbids(kind);
         let broken = findings.broken;
         let (not, also_not) = boundary(&kinds, broken);
         let mut anomalies: Vec<Anomalies> = findings
@@ -194,21 +187,13 @@ impl TransactionAnalysis {
             (None, Some(_)) => Validity::Unknown,
             (None, None) => Validity::True,
         };
-        let mut notes = frame.notes;
-        if valid == Validity::True {
-            notes.extend(partial_check(
-                frame.model,
-                &frame.expected,
-                frame.witness.is_some(),
-            ));
-        }
-        TransactionAnalysis {
+        let mut analysis = TransactionAnalysis {
             valid,
             question: Asked::Transactions,
             sentence,
             model: frame.model,
-            consistency_models: frame.expected,
-            forbidden_anomalies: frame.named.to_vec(),
+            consistency_models: frame.options.consistency_models.clone(),
+            forbidden_anomalies: frame.options.anomalies.clone(),
             operations: frame.history.len(),
             anomaly_types: kinds,
             anomalies,
@@ -218,20 +203,17 @@ impl TransactionAnalysis {
             commit_order: None,
             unknown,
             gave_up,
-            notes,
+            notes: frame.notes,
             elapsed: frame.elapsed,
-        }
+        };
+        analysis.notes.extend(analysis.partial_note());
+        analysis
     }
 
-    /// Why the history is inconclusive, if that makes the verdict unknown. For example, no operation
-    /// succeeded.
-    pub fn warning(&self) -> Option<&str> {
-        self.unknown.as_deref().filter(|_| !self.gave_up)
-    }
-
-    /// The cases of one kind, if there are any.
-    pub fn anomaly(&self, kind: AnomalyKind) -> Option<&Anomalies> {
-        self.anomalies.iter().find(|found| found.kind == kind)
+    /// The note for a valid verdict under a consistency model that is only partly checked.
+    pub fn partial_note(&self) -> Option<String> {
+        partial_check(self.model, &self.consistency_models, self.witness.is_some())
+            .filter(|_| self.valid == Validity::True)
     }
 }
 

@@ -126,7 +126,7 @@ mod tests {
     use crate::transactions::simulate::{Store, TransactionSimulation, Workload};
     use crate::transactions::transaction::Form;
     use crate::transactions::verdict::check;
-    use crate::verdict::{Criteria, ModelName, TransactionOptions, Validity};
+    use crate::verdict::{ModelName, TransactionOptions, Validity};
 
     type CheckFn =
         fn(&History, &TransactionOptions, &mut WorkBudget) -> Result<TransactionAnalysis, HistoryError>;
@@ -134,15 +134,15 @@ mod tests {
     fn checker_of(model: ModelName) -> CheckFn {
         match model {
             ModelName::ListAppend => {
-                |history, options, budget| decide(history, Form::ListAppend, Criteria::of(options), budget)
+                |history, options, budget| decide(history, Form::ListAppend, options, budget)
             }
             ModelName::RwRegister => {
-                |history, options, budget| decide(history, Form::RwRegister, Criteria::of(options), budget)
+                |history, options, budget| decide(history, Form::RwRegister, options, budget)
             }
-            ModelName::Bank => bank::check_within,
-            ModelName::LongFork => long_fork::check_within,
-            ModelName::Watch => watch::check_within,
-            ModelName::Monotonic => monotonic::check_within,
+            ModelName::Bank => bank::check,
+            ModelName::LongFork => long_fork::check,
+            ModelName::Watch => watch::check,
+            ModelName::Monotonic => monotonic::check,
             other => panic!("{other} is none of transactions"),
         }
     }

@@ -135,7 +135,7 @@ impl Component<'_> {
             if !self.graph.links().any(|link| link.grounds.evidence == evidence) {
                 continue;
             }
-            for shape in Shape::ALL {
+            for shape in <Shape as strum::IntoEnumIterator>::iter() {
                 let kind = AnomalyKind::Cycle(shape, evidence);
                 if found.iter().any(|known| known.implies(kind)) {
                     continue;

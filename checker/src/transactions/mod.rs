@@ -99,7 +99,7 @@ use std::time::Instant;
 
 use crate::history::{History, HistoryError, OpId, Outcome};
 use crate::search::available;
-use crate::verdict::{Criteria, ModelName, Validity, Visibility};
+use crate::verdict::{ModelName, Validity, Visibility};
 use analysis::Frame;
 use budget::{Bounds, Stopped, WorkBudget};
 use explain::Explain;
@@ -117,13 +117,9 @@ pub use crate::verdict::{
 pub use analysis::{Anomalies, Case, TransactionAnalysis};
 pub(crate) use digraph::ranks;
 pub use finding::CaseEdge;
-pub use invariants::bank::bank;
-pub use invariants::long_fork::long_fork;
-pub use invariants::monotonic::monotonic;
-pub use invariants::watch::watch;
 pub use order::TransactionOrder;
 pub use simulate::{Store, TransactionSimulation, Workload};
-pub use verdict::{check, check_anomalies};
+pub use verdict::check;
 
 impl TransactionOptions {
     /// The memory limit in bytes, if known.
@@ -177,41 +173,20 @@ pub fn list_append(
     history: &History,
     options: &TransactionOptions,
 ) -> Result<TransactionAnalysis, HistoryError> {
-    decide(
-        history,
-        Form::ListAppend,
-        Criteria::of(options),
-        &mut options.budget(),
-    )
-}
-
-/// Checks transactions of `["w", key, value]` and `["r", key, value]`.
-///
-/// # Errors
-/// [`HistoryError::Malformed`] if an operation holds no such transaction, or a value is written to a key twice.
-pub fn rw_register(
-    history: &History,
-    options: &TransactionOptions,
-) -> Result<TransactionAnalysis, HistoryError> {
-    decide(
-        history,
-        Form::RwRegister,
-        Criteria::of(options),
-        &mut options.budget(),
-    )
+    check(history, ModelName::ListAppend, options)
 }
 
 /// Checks lists or registers.
 fn decide(
     history: &History,
     form: Form,
-    criteria: Criteria<'_>,
+    options: &TransactionOptions,
     budget: &mut WorkBudget,
 ) -> Result<TransactionAnalysis, HistoryError> {
     let Some(transactions) = Transactions::of(history, form, budget)? else {
-        return Ok(given_up(history, form, Findings::default(), criteria, budget));
+        return Ok(given_up(history, form, Findings::default(), options, budget));
     };
-    let prefilled = Prefilled::of(&transactions, &criteria.options.registers);
+    let prefilled = Prefilled::of(&transactions, &options.registers);
     if form == Form::RwRegister {
         transactions.refuse_writes_of(&prefilled.init)?;
     }
@@ -219,13 +194,13 @@ fn decide(
         let frame = Frame {
             witness: Some(order),
             notes: prefilled.notes(),
-            ..frame(history, form, criteria, budget)
+            ..Frame::without_graph(history, form.as_str(), options, budget)
         };
         return Ok(TransactionAnalysis::new(frame, Findings::default(), |id| {
             transactions.describe(id)
         }));
     }
-    let mut analysis = by_graph(&transactions, &prefilled, criteria, budget);
+    let mut analysis = by_graph(&transactions, &prefilled, options, budget);
     // If a search was abandoned, retry with stronger models. They infer more dependencies, so their search may succeed.
     let orders = Evidence::ALL
         .into_iter()
@@ -235,14 +210,15 @@ fn decide(
         if !analysis.gave_up || budget.stopped().is_some() || budget.bounds().is_late() {
             break;
         }
-        if !criteria.are_met_by(stronger) || criteria.options.consistency_models.contains(&stronger) {
+        if !options.are_met_by(stronger) || options.consistency_models.contains(&stronger) {
             continue;
         }
-        let options = TransactionOptions {
+        let stronger = TransactionOptions {
             consistency_models: vec![stronger],
-            ..criteria.options.clone()
+            anomalies: Vec::new(),
+            ..options.clone()
         };
-        let found = by_graph(&transactions, &prefilled, Criteria::of(&options), budget);
+        let found = by_graph(&transactions, &prefilled, &stronger, budget);
         if found.valid == Validity::True {
             analysis = TransactionAnalysis {
                 valid: Validity::True,
@@ -262,38 +238,32 @@ fn decide(
 fn by_graph<'a>(
     transactions: &'a Transactions<'a>,
     prefilled: &'a Prefilled<'a>,
-    criteria: Criteria<'_>,
+    options: &TransactionOptions,
     budget: &mut WorkBudget,
 ) -> TransactionAnalysis {
     let mut findings = Findings::default();
     let stopped = |findings, budget: &WorkBudget| {
-        given_up(
-            transactions.history,
-            transactions.form,
-            findings,
-            criteria,
-            budget,
-        )
+        given_up(transactions.history, transactions.form, findings, options, budget)
     };
     let inferred = |held: u64, budget: &WorkBudget| Inferred {
         transactions,
         prefilled,
-        graph: Dependencies::new(transactions.list.len(), criteria.options.room(held, budget)),
+        graph: Dependencies::new(transactions.list.len(), options.room(held, budget)),
         held,
         happened: Vec::new(),
         notes: prefilled.notes(),
     };
     if transactions.form == Form::ListAppend {
-        let lists = list_append::Lists::of(transactions, criteria.own_appends(), &mut findings, budget);
+        let lists = list_append::Lists::of(transactions, options.own_appends(), &mut findings, budget);
         if budget.stopped().is_some() {
             return stopped(findings, budget);
         }
         let mut inferred = inferred(transactions.bytes(), budget);
         inferred.happened = lists.link(&mut inferred.graph);
         inferred.notes.extend(lists.notes());
-        return analyze(inferred, &lists, findings, criteria, budget);
+        return analyze(inferred, &lists, findings, options, budget);
     }
-    let mut registers = rw_register::Registers::of(transactions, prefilled, criteria, &mut findings, budget);
+    let mut registers = rw_register::Registers::of(transactions, prefilled, options, &mut findings, budget);
     if budget.stopped().is_some() {
         return stopped(findings, budget);
     }
@@ -304,7 +274,7 @@ fn by_graph<'a>(
     let mut inferred = inferred(transactions.bytes() + registers.bytes(), budget);
     registers.link(&mut inferred.graph, &happened);
     inferred.happened = happened;
-    analyze(inferred, &registers, findings, criteria, budget)
+    analyze(inferred, &registers, findings, options, budget)
 }
 
 /// Rejects the same malformed histories as [`check`], without searching for anomalies.
@@ -345,7 +315,7 @@ fn analyze(
     inferred: Inferred<'_>,
     explain: &impl Explain,
     mut findings: Findings,
-    criteria: Criteria<'_>,
+    options: &TransactionOptions,
     budget: &WorkBudget,
 ) -> TransactionAnalysis {
     let Inferred {
@@ -361,7 +331,7 @@ fn analyze(
     let mut given_up = Vec::new();
     let mut exhausted = None;
     let (mut witness, mut commit_order) = (None, None);
-    match exceeded(transactions, &graph, held, criteria.options) {
+    match exceeded(transactions, &graph, held, options) {
         Some(problem) => exhausted = Some(problem),
         None => {
             let cycles = graph.cycles(deadline);
@@ -371,9 +341,9 @@ fn analyze(
                     explain::cycle(transactions, explain, cycle.shape, cycle.evidence, &cycle.edges)
                 });
             }
-            let is_forbidden = |kind| kind == Visibility::KIND || criteria.forbids(kind);
+            let is_forbidden = |kind| kind == Visibility::KIND || options.forbids(kind);
             let is_clean = |findings: &Findings| !findings.kinds().into_iter().any(is_forbidden);
-            let models = &criteria.options.consistency_models;
+            let models = &options.consistency_models;
             if let Some(rule) = Visibility::required_by(transactions.form.as_str(), models)
                 && is_clean(&findings)
             {
@@ -394,8 +364,8 @@ fn analyze(
                     snapshots: false,
                     allows_conflicts: false,
                 };
-                witness = seek(seeker, criteria, &mut findings, &mut notes, &mut given_up);
-                if witness.is_none() && commit_order.is_some() && criteria.forbids(AnomalyKind::LongFork) {
+                witness = seek(seeker, options, &mut findings, &mut notes, &mut given_up);
+                if witness.is_none() && commit_order.is_some() && options.forbids(AnomalyKind::LongFork) {
                     commit_order = seek_prefixes(seeker, &mut findings, &mut given_up);
                 }
             }
@@ -416,7 +386,7 @@ fn analyze(
         exhausted,
         witness,
         notes,
-        ..frame(transactions.history, transactions.form, criteria, budget)
+        ..Frame::without_graph(transactions.history, transactions.form.as_str(), options, budget)
     };
     let mut analysis = TransactionAnalysis::new(frame, findings, |id| transactions.describe(id));
     analysis.commit_order =
@@ -450,7 +420,7 @@ fn seek_prefixes(
 /// does not exist.
 fn seek(
     seeker: Seeker<'_, '_>,
-    criteria: Criteria<'_>,
+    options: &TransactionOptions,
     findings: &mut Findings,
     notes: &mut Vec<String>,
     given_up: &mut Vec<AnomalyKind>,
@@ -459,9 +429,9 @@ fn seek(
     let whole = strongest_first.map(|respects| (respects, false));
     // With snapshots, try only the weakest order that satisfies the request.
     let apart = strongest_first.map(|respects| (respects, true)).into_iter().rev();
-    let options = criteria.options;
+    let models_forbid = |kind| options.consistency_models.iter().any(|model| model.forbids(kind));
     let proves = |&(respects, snapshots): &(Evidence, bool)| {
-        criteria.are_met_by(ConsistencyModel::of_order(respects, snapshots))
+        options.are_met_by(ConsistencyModel::of_order(respects, snapshots))
     };
     let none = |respects: Evidence, snapshots: bool| match snapshots {
         true => AnomalyKind::NoSnapshotOrder(respects),
@@ -470,7 +440,7 @@ fn seek(
     // With several requested models, one may require an order that does not satisfy the others. Search for such orders
     // too: finding one proves nothing, but its absence is a violation.
     let needed = whole.into_iter().chain(apart.clone().rev());
-    let needed = needed.filter(|order| !proves(order) && options.forbids(none(order.0, order.1)));
+    let needed = needed.filter(|order| !proves(order) && models_forbid(none(order.0, order.1)));
     let apart = apart.filter(proves).take(1);
     let (mut given_up_whole, snapshots_do) = (false, apart.clone().count() > 0);
     for (respects, snapshots) in whole.into_iter().filter(proves).chain(apart).chain(needed) {
@@ -480,7 +450,7 @@ fn seek(
             continue;
         }
         let none = |respects: Evidence| none(respects, snapshots);
-        let asked = options.forbids(none(respects));
+        let asked = models_forbid(none(respects));
         let seeker = Seeker { snapshots, ..seeker };
         match seeker.seek(respects, asked) {
             Sought::Found(order) if proves(&(respects, snapshots)) => return Some(order),
@@ -517,18 +487,15 @@ fn given_up(
     history: &History,
     form: Form,
     findings: Findings,
-    criteria: Criteria<'_>,
+    options: &TransactionOptions,
     budget: &WorkBudget,
 ) -> TransactionAnalysis {
     let describe = |id: OpId| describe_transaction(history.operation(id));
-    TransactionAnalysis::new(frame(history, form, criteria, budget), findings, describe)
-}
-
-fn frame<'a>(history: &'a History, form: Form, criteria: Criteria<'a>, budget: &WorkBudget) -> Frame<'a> {
-    Frame {
-        named: criteria.anomalies,
-        ..Frame::without_graph(history, form.as_str(), criteria.options, budget)
-    }
+    TransactionAnalysis::new(
+        Frame::without_graph(history, form.as_str(), options, budget),
+        findings,
+        describe,
+    )
 }
 
 /// Describes the time or memory limit that the graph exceeds, if any. The cycle search copies each strongly

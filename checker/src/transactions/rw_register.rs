@@ -25,7 +25,7 @@ use super::transaction::{Step, Transactions, WriteId};
 use super::version_order::{Because, Order, Orders, Touch, Version, forgotten};
 use crate::history::{OpId, Outcome, Packed};
 use crate::sort::ColdSort;
-use crate::verdict::{AnomalyKind, Criteria, Evidence, Relation, Shape};
+use crate::verdict::{AnomalyKind, Evidence, Relation, Shape, TransactionOptions};
 
 /// What the reads and writes say about the registers.
 pub(super) struct Registers<'a> {
@@ -56,7 +56,7 @@ impl<'a> Registers<'a> {
     pub(super) fn of(
         transactions: &'a Transactions<'a>,
         prefilled: &'a Prefilled<'a>,
-        criteria: Criteria<'_>,
+        options: &TransactionOptions,
         findings: &mut Findings,
         budget: &mut WorkBudget,
     ) -> Registers<'a> {
@@ -67,7 +67,7 @@ impl<'a> Registers<'a> {
             orders: Orders::default(),
             touches: Vec::new(),
             seen: vec![false; transactions.list.len()],
-            assumed: assumptions(criteria),
+            assumed: assumptions(options),
         };
         registers.touches.resize_with(transactions.keys.len(), Vec::new);
         let mut updaters: Vec<Vec<(Replaced, OpId)>> = Vec::new();
@@ -571,7 +571,7 @@ impl Known<'_> {
 }
 
 /// The orders that versions are assumed to follow, each with the grounds of the edges that it implies.
-fn assumptions(criteria: Criteria<'_>) -> Vec<(Because, Grounds)> {
+fn assumptions(options: &TransactionOptions) -> Vec<(Because, Grounds)> {
     let orders = [
         (Because::Process, Evidence::Process),
         (Because::Realtime, Evidence::Realtime),
@@ -582,7 +582,7 @@ fn assumptions(criteria: Criteria<'_>) -> Vec<(Because, Grounds)> {
             least: Shape::GSingle,
             ..Grounds::DATA
         };
-        let given = criteria.orders_versions(evidence)?;
+        let given = options.orders_versions(evidence)?;
         Some((because, if given { Grounds::DATA } else { inferred }))
     });
     assumed.collect()

@@ -9,7 +9,8 @@ use crate::history::{
 };
 
 /// How transactions write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub(super) enum Form {
     /// `append` to a list, `r` the whole of it.
     ListAppend,
@@ -460,10 +461,7 @@ fn kind_of(f: Packed<'_>, form: Form) -> Option<Kind> {
 
 impl Form {
     pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Form::ListAppend => "list-append",
-            Form::RwRegister => "rw-register",
-        }
+        self.into()
     }
 
     fn write_name(self) -> &'static str {

@@ -1,13 +1,14 @@
 //! Dispatches to a transaction checker, and converts its result to the crate's common verdict.
 
 use super::analysis::{Anomalies, Case, TransactionAnalysis};
+use super::decide;
+use super::invariants::{bank, long_fork, monotonic, watch};
 use super::transaction::Form;
-use super::{bank, decide, long_fork, monotonic, watch};
 use crate::explain;
 use crate::history::{Flaw, History, HistoryError, NEVER, Operation, Value};
 use crate::verdict::{
-    Analysis, Anomaly, AnomalyKind, Asked, Counterexample, Criteria, CycleEdge, Limit, Linearization,
-    ModelName, Prefix, TransactionOptions, Validity, Verdict, Witness,
+    Analysis, Anomaly, Asked, Counterexample, CycleEdge, Limit, Linearization, ModelName, Prefix,
+    TransactionOptions, Validity, Verdict, Witness,
 };
 
 /// Checks a history against a transactional model.
@@ -19,29 +20,15 @@ pub fn check(
     model: ModelName,
     options: &TransactionOptions,
 ) -> Result<TransactionAnalysis, HistoryError> {
-    check_anomalies(history, model, options, &[])
-}
-
-/// Like [`check`], and forbids `anomalies` besides those of the consistency models, as Elle's option of that name does.
-/// They apply to lists and registers only.
-///
-/// # Errors
-/// Those of [`check`].
-pub fn check_anomalies(
-    history: &History,
-    model: ModelName,
-    options: &TransactionOptions,
-    anomalies: &[AnomalyKind],
-) -> Result<TransactionAnalysis, HistoryError> {
     history.refuse_other_values(model.as_str())?;
-    let criteria = Criteria { options, anomalies };
+    let budget = &mut options.budget();
     match model {
-        ModelName::ListAppend => decide(history, Form::ListAppend, criteria, &mut options.budget()),
-        ModelName::RwRegister => decide(history, Form::RwRegister, criteria, &mut options.budget()),
-        ModelName::LongFork => long_fork(history, options),
-        ModelName::Bank => bank(history, options),
-        ModelName::Watch => watch(history, options),
-        ModelName::Monotonic => monotonic(history, options),
+        ModelName::ListAppend => decide(history, Form::ListAppend, options, budget),
+        ModelName::RwRegister => decide(history, Form::RwRegister, options, budget),
+        ModelName::LongFork => long_fork::check(history, options, budget),
+        ModelName::Bank => bank::check(history, options, budget),
+        ModelName::Watch => watch::check(history, options, budget),
+        ModelName::Monotonic => monotonic::check(history, options, budget),
         other => Err(HistoryError::Malformed {
             place: history
                 .operations()
@@ -57,7 +44,8 @@ pub fn check_anomalies(
 
 impl TransactionAnalysis {
     /// Converts to the [`Analysis`] that all models share. The worst case becomes the counterexample.
-    pub fn into_analysis(self, history: &History, init: Value) -> Analysis {
+    pub(crate) fn into_analysis(self, history: &History, init: Value) -> Analysis {
+        let notes = Vec::from_iter(self.partial_note());
         let worst = self.anomalies.first().filter(|found| found.forbidden);
         let verdict = match (self.valid, worst) {
             (Validity::False, Some(worst)) => {
@@ -85,17 +73,12 @@ impl TransactionAnalysis {
             }),
         };
         Analysis {
-            verdict,
             question: Asked::Transactions,
             consistency_models: self.consistency_models,
-            model: self.model.to_owned(),
             init,
-            init_guessed: false,
-            operations: self.operations,
-            subhistories: 1,
-            streamed: false,
-            illegal_keys: Vec::new(),
+            notes,
             elapsed: self.elapsed,
+            ..Analysis::new(verdict, self.model, self.operations)
         }
     }
 }

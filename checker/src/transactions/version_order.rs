@@ -1,11 +1,8 @@
 //! The known order of each register's versions.
 
-use std::collections::VecDeque;
-
 use petgraph::Directed;
-use petgraph::algo::kosaraju_scc;
+use petgraph::algo::{astar, kosaraju_scc};
 use petgraph::graph::Graph;
-use petgraph::visit::EdgeRef;
 use rayon::prelude::*;
 use rustc_hash::FxHashMap;
 
@@ -259,27 +256,16 @@ fn cycle<'a>(orders: impl Iterator<Item = &'a Order>) -> Option<Vec<Order>> {
         .filter(|component| component.len() > 1)
         .min_by_key(|component| component.len())?;
     let start = smallest[0];
-    let mut came = FxHashMap::default();
-    let mut queue = VecDeque::from([start]);
-    while let Some(vertex) = queue.pop_front() {
-        for edge in graph.edges(vertex) {
-            if smallest.contains(&edge.target()) && !came.contains_key(&edge.target()) {
-                came.insert(edge.target(), (vertex, *edge.weight()));
-                queue.push_back(edge.target());
-            }
-        }
-    }
-    let mut orders = Vec::new();
-    let mut at = start;
-    loop {
-        let (before, order) = came[&at];
-        orders.push(order);
-        at = before;
-        if at == start {
-            orders.reverse();
-            return Some(orders);
-        }
-    }
+    let (_, mut path) = astar(
+        &graph,
+        start,
+        |last| graph.contains_edge(last, start),
+        |_| 1,
+        |_| 0,
+    )?;
+    path.push(start);
+    let order = |pair: &[_]| Some(graph[graph.find_edge(pair[0], pair[1])?]);
+    path.windows(2).map(order).collect()
 }
 
 /// A version of a key.

@@ -1,15 +1,15 @@
 //! Transaction anomalies and dependency kinds, with Adya's and Elle's names.
 
-use std::fmt;
-
 use serde::{Serialize, Serializer};
+use strum::IntoEnumIterator;
 
-/// One kind of violation.
+/// One kind of violation. It displays as Elle's name for it, such as `G-single-realtime`.
 ///
 /// The cycles are Adya's phenomena (Adya 1999, "Weak Consistency", chapter 3). The other kinds are those that Elle
 /// (Kingsbury & Alvaro, VLDB 2020, section 5) finds without a graph, and those specific to bank, long-fork, watch
 /// and monotonic histories.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, strum::Display, strum::EnumIter)]
+#[strum(serialize_all = "kebab-case")]
 pub enum AnomalyKind {
     /// A read returned a value that was never written.
     GarbageRead,
@@ -20,8 +20,10 @@ pub enum AnomalyKind {
     /// Neither of two reads of a list is a prefix of the other.
     IncompatibleOrder,
     /// A committed transaction read what an aborted one wrote.
+    #[strum(to_string = "G1a")]
     G1a,
     /// A transaction read an intermediate value, which its writer later overwrote in the same transaction.
+    #[strum(to_string = "G1b")]
     G1b,
     /// A committed write built on the write of an aborted transaction.
     DirtyUpdate,
@@ -35,11 +37,14 @@ pub enum AnomalyKind {
     /// Two transactions read one version and both replaced it.
     LostUpdate,
     /// A cycle of dependencies.
+    #[strum(to_string = "{0}{1}")]
     Cycle(Shape, Evidence),
     /// No serial order of the transactions explains their reads. Every way of ordering the unordered versions
     /// creates a cycle, though not always the same one.
+    #[strum(to_string = "no-serial-order{0}")]
     NoSerialOrder(Evidence),
     /// No assignment of snapshots explains the reads, however the unordered versions are ordered.
+    #[strum(to_string = "no-snapshot-order{0}")]
     NoSnapshotOrder(Evidence),
     /// Two reads each saw a write that the other one missed.
     LongFork,
@@ -71,51 +76,43 @@ pub enum AnomalyKind {
 ///
 /// The order is Elle's. Within `G0 < G1c` and within `G-single < G-nonadjacent < G2-item`, a model that forbids a
 /// later shape also forbids the earlier ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Default, strum::Display, strum::EnumIter,
+)]
 pub enum Shape {
     /// Only write-write (ww) edges: dirty write.
+    #[default]
     G0,
     /// Write-write and write-read (wr) edges: circular information flow.
     G1c,
     /// Exactly one read-write (rw) edge: read skew.
+    #[strum(to_string = "G-single")]
     GSingle,
     /// Several rw edges, none adjacent. Snapshot isolation forbids this (Cerone & Gotsman 2018).
+    #[strum(to_string = "G-nonadjacent")]
     GNonadjacent,
     /// Several rw edges, some adjacent: write skew.
+    #[strum(to_string = "G2-item")]
     G2Item,
 }
 
-/// The ordering information that a dependency relies on, from weakest to strongest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+/// The ordering information that a dependency relies on, from weakest to strongest. It displays as the
+/// suffix of an anomaly's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Default, strum::Display)]
 pub enum Evidence {
     /// Reads and writes alone.
+    #[default]
+    #[strum(to_string = "")]
     Data,
     /// Also the order of operations within a process.
+    #[strum(to_string = "-process")]
     Process,
     /// Also real-time order: one transaction completed before another was invoked.
+    #[strum(to_string = "-realtime")]
     Realtime,
 }
 
 impl Shape {
-    /// Every shape, most severe first.
-    pub(crate) const ALL: [Shape; 5] = [
-        Shape::G0,
-        Shape::G1c,
-        Shape::GSingle,
-        Shape::GNonadjacent,
-        Shape::G2Item,
-    ];
-
-    fn name(self) -> &'static str {
-        match self {
-            Shape::G0 => "G0",
-            Shape::G1c => "G1c",
-            Shape::GSingle => "G-single",
-            Shape::GNonadjacent => "G-nonadjacent",
-            Shape::G2Item => "G2-item",
-        }
-    }
-
     /// Whether every model that forbids `other` also forbids `self`.
     fn implies(self, other: Shape) -> bool {
         match (self, other) {
@@ -130,14 +127,6 @@ impl Evidence {
     /// Every kind, the weakest first.
     pub(crate) const ALL: [Evidence; 3] = [Evidence::Data, Evidence::Process, Evidence::Realtime];
 
-    fn suffix(self) -> &'static str {
-        match self {
-            Evidence::Data => "",
-            Evidence::Process => "-process",
-            Evidence::Realtime => "-realtime",
-        }
-    }
-
     /// The name of the ordering that a serial order must respect at this level.
     pub(crate) fn respected(self) -> &'static str {
         match self {
@@ -151,41 +140,20 @@ impl Evidence {
 impl AnomalyKind {
     /// Every kind of anomaly.
     pub(crate) fn all() -> impl Iterator<Item = AnomalyKind> {
-        let plain = [
-            AnomalyKind::GarbageRead,
-            AnomalyKind::DuplicateElements,
-            AnomalyKind::CyclicVersions,
-            AnomalyKind::IncompatibleOrder,
-            AnomalyKind::G1a,
-            AnomalyKind::G1b,
-            AnomalyKind::DirtyUpdate,
-            AnomalyKind::FutureRead,
-            AnomalyKind::Internal,
-            AnomalyKind::NonRepeatableRead,
-            AnomalyKind::LostUpdate,
-            AnomalyKind::LongFork,
-            AnomalyKind::WrongTotal,
-            AnomalyKind::NegativeValue,
-            AnomalyKind::NilBalance,
-            AnomalyKind::UnexpectedKey,
-            AnomalyKind::WatchGap,
-            AnomalyKind::WatchDuplicate,
-            AnomalyKind::WatchOrder,
-            AnomalyKind::WatchDisagreement,
-            AnomalyKind::NonMonotonic,
-            AnomalyKind::StaleRead,
-            AnomalyKind::RevisionOrder,
-        ];
+        let plain = AnomalyKind::iter().filter(|kind| {
+            !matches!(
+                kind,
+                Self::Cycle(..) | Self::NoSerialOrder(_) | Self::NoSnapshotOrder(_)
+            )
+        });
         let shapes = Evidence::ALL.into_iter().flat_map(|evidence| {
-            let cycles = Shape::ALL
-                .into_iter()
-                .map(move |shape| AnomalyKind::Cycle(shape, evidence));
+            let cycles = Shape::iter().map(move |shape| AnomalyKind::Cycle(shape, evidence));
             cycles.chain([
                 AnomalyKind::NoSerialOrder(evidence),
                 AnomalyKind::NoSnapshotOrder(evidence),
             ])
         });
-        plain.into_iter().chain(shapes)
+        plain.chain(shapes)
     }
 
     /// The kinds that one of Elle's names stands for: `G1` is `G1a`, `G1b` and `G1c`. Histories have no predicates, so
@@ -197,7 +165,7 @@ impl AnomalyKind {
         let lower = name.trim().trim_start_matches(':').to_ascii_lowercase();
         let (base, evidence) = [Evidence::Process, Evidence::Realtime]
             .into_iter()
-            .find_map(|evidence| Some((lower.strip_suffix(evidence.suffix())?, evidence)))
+            .find_map(|evidence| Some((lower.strip_suffix(&evidence.to_string())?, evidence)))
             .unwrap_or((lower.as_str(), Evidence::Data));
         let cycle = |shape| AnomalyKind::Cycle(shape, evidence);
         let known = || AnomalyKind::all().filter(|&kind| kind < AnomalyKind::NoSerialOrder(Evidence::Data));
@@ -298,47 +266,6 @@ impl AnomalyKind {
     }
 }
 
-/// Elle's name for it, such as `G-single-realtime`.
-impl fmt::Display for AnomalyKind {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = match self {
-            AnomalyKind::GarbageRead => "garbage-read",
-            AnomalyKind::DuplicateElements => "duplicate-elements",
-            AnomalyKind::CyclicVersions => "cyclic-versions",
-            AnomalyKind::IncompatibleOrder => "incompatible-order",
-            AnomalyKind::G1a => "G1a",
-            AnomalyKind::G1b => "G1b",
-            AnomalyKind::DirtyUpdate => "dirty-update",
-            AnomalyKind::FutureRead => "future-read",
-            AnomalyKind::Internal => "internal",
-            AnomalyKind::NonRepeatableRead => "non-repeatable-read",
-            AnomalyKind::LostUpdate => "lost-update",
-            AnomalyKind::Cycle(shape, evidence) => {
-                return write!(out, "{}{}", shape.name(), evidence.suffix());
-            }
-            AnomalyKind::NoSerialOrder(evidence) => {
-                return write!(out, "no-serial-order{}", evidence.suffix());
-            }
-            AnomalyKind::NoSnapshotOrder(evidence) => {
-                return write!(out, "no-snapshot-order{}", evidence.suffix());
-            }
-            AnomalyKind::LongFork => "long-fork",
-            AnomalyKind::WrongTotal => "wrong-total",
-            AnomalyKind::NegativeValue => "negative-value",
-            AnomalyKind::NilBalance => "nil-balance",
-            AnomalyKind::UnexpectedKey => "unexpected-key",
-            AnomalyKind::WatchGap => "watch-gap",
-            AnomalyKind::WatchDuplicate => "watch-duplicate",
-            AnomalyKind::WatchOrder => "watch-order",
-            AnomalyKind::WatchDisagreement => "watch-disagreement",
-            AnomalyKind::RevisionOrder => "revision-order",
-            AnomalyKind::StaleRead => "stale-read",
-            AnomalyKind::NonMonotonic => "non-monotonic",
-        };
-        out.write_str(name)
-    }
-}
-
 impl Serialize for AnomalyKind {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
@@ -346,7 +273,9 @@ impl Serialize for AnomalyKind {
 }
 
 /// Why one transaction precedes another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
+#[serde(into = "&str")]
 pub enum Relation {
     /// The later transaction overwrote, directly or indirectly, a version that the earlier one wrote.
     Ww,
@@ -363,18 +292,6 @@ pub enum Relation {
 impl Relation {
     /// Its short name.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Relation::Ww => "ww",
-            Relation::Wr => "wr",
-            Relation::Rw => "rw",
-            Relation::Process => "process",
-            Relation::Realtime => "realtime",
-        }
-    }
-}
-
-impl Serialize for Relation {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
+        self.into()
     }
 }

@@ -3,10 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 /// An anomaly of a queue or a log. Those of the log have Jepsen's names. Of several, the first is reported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, strum::Display, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "kebab-case")]
+#[serde(into = "&str")]
 #[non_exhaustive]
 pub enum BrokerAnomaly {
     /// Queue: a message was published and never consumed, and a later drain found the queue empty.
@@ -26,6 +30,7 @@ pub enum BrokerAnomaly {
     /// Queue: a message was first delivered after one that was published later.
     OutOfOrder,
     /// Log: a poll returned a value whose send failed.
+    #[strum(to_string = "G1a")]
     G1a,
     /// Log: a transaction polled a value that it sent itself.
     PrecommittedRead,
@@ -34,8 +39,10 @@ pub enum BrokerAnomaly {
     /// Log: no poll returned a value whose send succeeded.
     Unseen,
     /// Log: transactions polled each other's values in a cycle.
+    #[strum(to_string = "G1c")]
     G1c,
     /// Log: a cycle of polled values and real time, such as a value that was polled before it was sent.
+    #[strum(to_string = "G1c-realtime")]
     G1cRealtime,
     /// Log: the values that one operation polled go backwards.
     IntNonmonotonicPoll,
@@ -52,48 +59,14 @@ pub enum BrokerAnomaly {
     /// Log: another value lies between two sends of one transaction.
     IntSendSkip,
     /// Log: the sends of transactions are interleaved in a cycle.
+    #[strum(to_string = "G0")]
     G0,
 }
 
 impl BrokerAnomaly {
     /// Its name in results.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Lost => "lost",
-            Self::InconsistentOffsets => "inconsistent-offsets",
-            Self::Duplicate => "duplicate",
-            Self::Unexpected => "unexpected",
-            Self::RedeliveredAfterAck => "redelivered-after-ack",
-            Self::Duplicated => "duplicated",
-            Self::Redelivered => "redelivered",
-            Self::OutOfOrder => "out-of-order",
-            Self::G1a => "G1a",
-            Self::PrecommittedRead => "precommitted-read",
-            Self::LostWrite => "lost-write",
-            Self::Unseen => "unseen",
-            Self::G1c => "G1c",
-            Self::G1cRealtime => "G1c-realtime",
-            Self::IntNonmonotonicPoll => "int-nonmonotonic-poll",
-            Self::IntPollSkip => "int-poll-skip",
-            Self::NonmonotonicPoll => "nonmonotonic-poll",
-            Self::PollSkip => "poll-skip",
-            Self::IntNonmonotonicSend => "int-nonmonotonic-send",
-            Self::NonmonotonicSend => "nonmonotonic-send",
-            Self::IntSendSkip => "int-send-skip",
-            Self::G0 => "G0",
-        }
-    }
-}
-
-impl fmt::Display for BrokerAnomaly {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(self.as_str())
-    }
-}
-
-impl Serialize for BrokerAnomaly {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
+        self.into()
     }
 }
 
@@ -105,22 +78,15 @@ pub struct QueuePromise {
     ordered: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::Display, strum::EnumString)]
 enum Delivery {
     #[default]
+    #[strum(to_string = "at-least-once")]
     AtLeast,
+    #[strum(to_string = "at-most-once")]
     AtMost,
+    #[strum(to_string = "exactly-once")]
     Exactly,
-}
-
-impl Delivery {
-    fn as_str(self) -> &'static str {
-        match self {
-            Delivery::AtLeast => "at-least-once",
-            Delivery::AtMost => "at-most-once",
-            Delivery::Exactly => "exactly-once",
-        }
-    }
 }
 
 impl QueuePromise {
@@ -142,7 +108,7 @@ impl QueuePromise {
 
 impl fmt::Display for QueuePromise {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(self.delivery.as_str())?;
+        self.delivery.fmt(out)?;
         out.write_str(if self.ordered { ",ordered" } else { "" })
     }
 }
@@ -152,8 +118,7 @@ impl FromStr for QueuePromise {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let name = text.strip_suffix(",ordered").unwrap_or(text);
-        let all = [Delivery::AtLeast, Delivery::AtMost, Delivery::Exactly];
-        let delivery = all.into_iter().find(|delivery| delivery.as_str() == name).ok_or_else(|| {
+        let delivery = name.parse().map_err(|_| {
             format!("unknown promise {text:?}; use at-least-once, at-most-once or exactly-once, and optionally add ,ordered")
         })?;
         Ok(QueuePromise {

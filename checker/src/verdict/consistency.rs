@@ -2,10 +2,9 @@
 
 mod visibility;
 
-use std::fmt;
 use std::str::FromStr;
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::anomaly::Evidence::{self, Data, Process, Realtime};
 use super::anomaly::{AnomalyKind as Kind, Shape};
@@ -28,7 +27,22 @@ pub use visibility::Visibility;
 /// forbid: a failing history violates the model, but a passing one may violate it too. For registers, whose version
 /// order is only partly known, the same holds for every model between read uncommitted and consistent view.
 /// Read atomic, causal, prefix, snapshot isolation and stronger models are decided exactly.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    Serialize,
+    strum::Display,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
+#[strum(serialize_all = "kebab-case")]
+#[serde(into = "&str")]
 #[allow(missing_docs, reason = "the names are those of the papers above")]
 pub enum ConsistencyModel {
     ReadUncommitted,
@@ -41,6 +55,7 @@ pub enum ConsistencyModel {
     MonotonicAtomicView,
     ReadAtomic,
     UpdateAtomic,
+    #[strum(to_string = "causal-cerone")]
     Causal,
     Prefix,
     ParallelSnapshotIsolation,
@@ -62,7 +77,6 @@ use ConsistencyModel as M;
 
 /// The definition of a consistency model.
 struct Rules {
-    name: &'static str,
     /// Other accepted names. The first is the canonical one.
     aliases: &'static [&'static str],
     /// The weaker models that this one directly implies.
@@ -73,37 +87,11 @@ struct Rules {
 
 impl ConsistencyModel {
     /// Every model, roughly from the weakest to the strongest.
-    pub const ALL: &'static [ConsistencyModel] = &[
-        M::ReadUncommitted,
-        M::ReadCommitted,
-        M::MonotonicView,
-        M::MonotonicSnapshotRead,
-        M::CursorStability,
-        M::ConsistentView,
-        M::ForwardConsistentView,
-        M::MonotonicAtomicView,
-        M::ReadAtomic,
-        M::UpdateAtomic,
-        M::Causal,
-        M::Prefix,
-        M::ParallelSnapshotIsolation,
-        M::SnapshotIsolation,
-        M::RepeatableRead,
-        M::UpdateSerializable,
-        M::Serializable,
-        M::StrongSessionReadUncommitted,
-        M::StrongSessionReadCommitted,
-        M::StrongSessionSnapshotIsolation,
-        M::StrongSessionSerializable,
-        M::StrongReadUncommitted,
-        M::StrongReadCommitted,
-        M::StrongSnapshotIsolation,
-        M::StrictSerializable,
-    ];
+    pub const ALL: &'static [ConsistencyModel] = <Self as strum::VariantArray>::VARIANTS;
 
     /// The friendly name, or the canonical one where there is no other.
     pub fn as_str(self) -> &'static str {
-        self.rules().name
+        self.into()
     }
 
     /// Whether every history that satisfies this model satisfies `weaker` too.
@@ -133,9 +121,8 @@ impl ConsistencyModel {
     }
 
     fn rules(self) -> Rules {
-        let (name, aliases, implies, forbids): (_, &[&str], &[ConsistencyModel], &[Kind]) = match self {
+        let (aliases, implies, forbids): (&[&str], &[ConsistencyModel], &[Kind]) = match self {
             M::ReadUncommitted => (
-                "read-uncommitted",
                 &["PL-1"],
                 &[],
                 // Even the weakest model forbids the last three. A history that has one of them is not a history in
@@ -148,43 +135,33 @@ impl ConsistencyModel {
                 ],
             ),
             M::ReadCommitted => (
-                "read-committed",
                 &["PL-2"],
                 &[M::ReadUncommitted],
                 &[Kind::G1a, Kind::G1b, Kind::Cycle(Shape::G1c, Data)],
             ),
-            M::MonotonicView => ("monotonic-view", &["PL-2L"], &[M::ReadCommitted], &[]),
-            M::MonotonicSnapshotRead => ("monotonic-snapshot-read", &["PL-MSR"], &[M::ReadCommitted], &[]),
-            M::CursorStability => (
-                "cursor-stability",
-                &["PL-CS"],
-                &[M::ReadCommitted],
-                &[Kind::LostUpdate],
-            ),
+            M::MonotonicView => (&["PL-2L"], &[M::ReadCommitted], &[]),
+            M::MonotonicSnapshotRead => (&["PL-MSR"], &[M::ReadCommitted], &[]),
+            M::CursorStability => (&["PL-CS"], &[M::ReadCommitted], &[Kind::LostUpdate]),
             M::ConsistentView => (
-                "consistent-view",
                 &["PL-2+"],
                 &[M::CursorStability, M::MonotonicView],
                 &[Kind::Cycle(Shape::GSingle, Data)],
             ),
             M::ForwardConsistentView => (
-                "forward-consistent-view",
                 &["PL-FCV"],
                 &[M::ConsistentView],
                 &[Kind::Cycle(Shape::GSingle, Data)],
             ),
-            M::MonotonicAtomicView => ("monotonic-atomic-view", &[], &[M::ReadCommitted], &[]),
+            M::MonotonicAtomicView => (&[], &[M::ReadCommitted], &[]),
             M::ReadAtomic => (
-                "read-atomic",
                 &[],
                 &[M::MonotonicAtomicView],
                 &[Kind::Internal, Kind::FutureRead],
             ),
-            M::UpdateAtomic => ("update-atomic", &["ROLA"], &[M::ReadAtomic], &[Kind::LostUpdate]),
-            M::Causal => ("causal-cerone", &[], &[M::ReadAtomic], &[]),
-            M::Prefix => ("prefix", &[], &[M::Causal], &[Kind::LongFork]),
+            M::UpdateAtomic => (&["ROLA"], &[M::ReadAtomic], &[Kind::LostUpdate]),
+            M::Causal => (&[], &[M::ReadAtomic], &[]),
+            M::Prefix => (&[], &[M::Causal], &[Kind::LongFork]),
             M::ParallelSnapshotIsolation => (
-                "parallel-snapshot-isolation",
                 &["PSI"],
                 &[M::Causal, M::UpdateAtomic],
                 // Under this model transfers are atomically visible and never lost, so the total stays constant and
@@ -197,7 +174,6 @@ impl ConsistencyModel {
                 ],
             ),
             M::SnapshotIsolation => (
-                "snapshot-isolation",
                 &["PL-SI"],
                 &[
                     M::ForwardConsistentView,
@@ -208,61 +184,47 @@ impl ConsistencyModel {
                 &[Kind::Cycle(Shape::GNonadjacent, Data)],
             ),
             M::RepeatableRead => (
-                "repeatable-read",
                 &["PL-2.99"],
                 &[M::CursorStability, M::MonotonicAtomicView],
                 &[Kind::Cycle(Shape::G2Item, Data)],
             ),
-            M::UpdateSerializable => (
-                "update-serializable",
-                &["PL-3U"],
-                &[M::ForwardConsistentView],
-                &[],
-            ),
+            M::UpdateSerializable => (&["PL-3U"], &[M::ForwardConsistentView], &[]),
             M::Serializable => (
-                "serializable",
                 &["PL-3", "conflict-serializable", "view-serializable", "1SR"],
                 &[M::RepeatableRead, M::UpdateSerializable, M::SnapshotIsolation],
                 &[Kind::Cycle(Shape::G2Item, Data)],
             ),
             M::StrongSessionReadUncommitted => (
-                "strong-session-read-uncommitted",
                 &["strong-session-PL-1"],
                 &[M::ReadUncommitted],
                 &[Kind::Cycle(Shape::G0, Process)],
             ),
             M::StrongSessionReadCommitted => (
-                "strong-session-read-committed",
                 &["strong-session-PL-2"],
                 &[M::ReadCommitted, M::StrongSessionReadUncommitted],
                 &[Kind::Cycle(Shape::G1c, Process)],
             ),
             M::StrongSessionSnapshotIsolation => (
-                "strong-session-snapshot-isolation",
                 &["strong-session-PL-SI"],
                 &[M::SnapshotIsolation, M::StrongSessionReadCommitted],
                 &[Kind::Cycle(Shape::GNonadjacent, Process), Kind::NonMonotonic],
             ),
             M::StrongSessionSerializable => (
-                "strong-session-serializable",
                 &["strong-session-PL-3", "session-serializable"],
                 &[M::Serializable, M::StrongSessionSnapshotIsolation],
                 &[Kind::Cycle(Shape::G2Item, Process)],
             ),
             M::StrongReadUncommitted => (
-                "strong-read-uncommitted",
                 &["strong-PL-1"],
                 &[M::StrongSessionReadUncommitted],
                 &[Kind::Cycle(Shape::G0, Realtime)],
             ),
             M::StrongReadCommitted => (
-                "strong-read-committed",
                 &["strong-PL-2"],
                 &[M::StrongSessionReadCommitted, M::StrongReadUncommitted],
                 &[Kind::Cycle(Shape::G1c, Realtime)],
             ),
             M::StrongSnapshotIsolation => (
-                "strong-snapshot-isolation",
                 &["strong-PL-SI"],
                 &[M::StrongSessionSnapshotIsolation, M::StrongReadCommitted],
                 &[
@@ -272,7 +234,6 @@ impl ConsistencyModel {
                 ],
             ),
             M::StrictSerializable => (
-                "strict-serializable",
                 &["PL-SS", "strong-serializable"],
                 &[M::StrongSessionSerializable, M::StrongSnapshotIsolation],
                 &[
@@ -286,7 +247,6 @@ impl ConsistencyModel {
             ),
         };
         Rules {
-            name,
             aliases,
             implies,
             forbids,
@@ -346,27 +306,15 @@ pub(crate) fn boundary(
     })
 }
 
-impl fmt::Display for ConsistencyModel {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(self.as_str())
-    }
-}
-
-impl Serialize for ConsistencyModel {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
-    }
-}
-
 impl FromStr for ConsistencyModel {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
         let is = |known: &str| known.eq_ignore_ascii_case(name);
-        let found = M::ALL.iter().copied().find(|model| {
-            let rules = model.rules();
-            is(rules.name) || rules.aliases.iter().any(|alias| is(alias))
-        });
+        let found = M::ALL
+            .iter()
+            .copied()
+            .find(|model| is(model.as_str()) || model.rules().aliases.iter().any(|alias| is(alias)));
         found.ok_or_else(|| {
             if let Some((single, alike)) = OF_OPERATIONS.iter().find(|(single, _)| is(single)) {
                 return format!(

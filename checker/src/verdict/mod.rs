@@ -18,8 +18,8 @@ pub use broker::{BrokerAnomaly, QueuePromise};
 pub use consistency::{ConsistencyModel, Visibility};
 pub(crate) use consistency::{boundary, partial_check};
 pub use options::{CasFail, CheckOptions, Explain, ModelName, Violations};
+pub(crate) use transaction_options::OwnAppends;
 pub use transaction_options::{BankOptions, RegisterOptions, TransactionOptions, Unwritten};
-pub(crate) use transaction_options::{Criteria, OwnAppends};
 
 /// Whether a history is linearizable.
 ///
@@ -284,7 +284,8 @@ pub struct Stand {
 }
 
 /// The property that was checked, which determines what a valid verdict means.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "kebab-case")]
 pub enum Asked {
     /// Does each key have a valid order of operations that respects real time?
@@ -298,18 +299,6 @@ pub enum Asked {
     SetFull,
     /// How stale were the reads?
     StaleBound,
-}
-
-impl fmt::Display for Asked {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            Asked::Linearizable => "linearizable",
-            Asked::Sequential => "sequential",
-            Asked::Transactions => "transactions",
-            Asked::SetFull => "set-full",
-            Asked::StaleBound => "stale-bound",
-        })
-    }
 }
 
 /// The result of a check.
@@ -340,6 +329,9 @@ pub struct Analysis {
     /// The keys with violations, if [`Violations::All`] was requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub illegal_keys: Vec<Value>,
+    /// What a valid verdict does not show.
+    #[serde(skip)]
+    pub notes: Vec<String>,
     /// The duration of the check.
     #[serde(rename = "seconds", serialize_with = "seconds")]
     pub elapsed: Duration,
@@ -356,7 +348,7 @@ impl Analysis {
 
     /// The result of a linearizability check of a whole history that starts from nil. Other checks override the fields
     /// that differ.
-    pub(crate) fn new(verdict: Verdict, model: &str, operations: usize) -> Analysis {
+    pub fn new(verdict: Verdict, model: &str, operations: usize) -> Analysis {
         Analysis {
             verdict,
             model: model.to_owned(),
@@ -367,6 +359,7 @@ impl Analysis {
             subhistories: 1,
             streamed: false,
             illegal_keys: Vec::new(),
+            notes: Vec::new(),
             elapsed: Duration::ZERO,
             question: Asked::Linearizable,
         }

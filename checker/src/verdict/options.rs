@@ -1,6 +1,5 @@
 //! Options of a check, and the names of the models.
 
-use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ impl CheckOptions {
     }
 
     /// The options for transactions, with the initial value.
-    pub(crate) fn transactions_of(&self, history: &History) -> TransactionOptions {
+    pub fn transactions_of(&self, history: &History) -> TransactionOptions {
         let mut options = self.transactions.clone();
         options
             .registers
@@ -77,7 +76,8 @@ pub enum Explain {
 }
 
 /// How to interpret a failed cas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumString)]
+#[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "lowercase")]
 pub enum CasFail {
     /// The store compared and found another value: an observation.
@@ -87,7 +87,22 @@ pub enum CasFail {
 }
 
 /// The built-in models.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
+#[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum ModelName {
@@ -135,28 +150,7 @@ pub enum ModelName {
 
 impl ModelName {
     /// Every model, in display order.
-    pub const ALL: &'static [ModelName] = &[
-        ModelName::Register,
-        ModelName::CasRegister,
-        ModelName::Kv,
-        ModelName::Set,
-        ModelName::Counter,
-        ModelName::Queue,
-        ModelName::Lock,
-        ModelName::MultiRegister,
-        ModelName::ListAppend,
-        ModelName::RwRegister,
-        ModelName::LongFork,
-        ModelName::Bank,
-        ModelName::Watch,
-        ModelName::Monotonic,
-        ModelName::BrokerQueue,
-        ModelName::KafkaLog,
-        ModelName::Program,
-        ModelName::UniqueIds,
-        ModelName::TotalQueue,
-        ModelName::Scan,
-    ];
+    pub const ALL: &'static [ModelName] = <Self as strum::VariantArray>::VARIANTS;
 
     /// Whether operations are transactions, checked by [`crate::transactions`].
     pub fn is_transactional(self) -> bool {
@@ -187,34 +181,7 @@ impl ModelName {
 
     /// The name on the command line and in headers.
     pub fn as_str(self) -> &'static str {
-        match self {
-            ModelName::Register => "register",
-            ModelName::CasRegister => "cas-register",
-            ModelName::Kv => "kv",
-            ModelName::Set => "set",
-            ModelName::Counter => "counter",
-            ModelName::Queue => "queue",
-            ModelName::Lock => "lock",
-            ModelName::MultiRegister => "multi-register",
-            ModelName::ListAppend => "list-append",
-            ModelName::RwRegister => "rw-register",
-            ModelName::LongFork => "long-fork",
-            ModelName::Bank => "bank",
-            ModelName::Watch => "watch",
-            ModelName::Monotonic => "monotonic",
-            ModelName::BrokerQueue => "broker-queue",
-            ModelName::KafkaLog => "kafka-log",
-            ModelName::Program => "program",
-            ModelName::UniqueIds => "unique-ids",
-            ModelName::TotalQueue => "total-queue",
-            ModelName::Scan => "scan",
-        }
-    }
-}
-
-impl fmt::Display for ModelName {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(self.as_str())
+        self.into()
     }
 }
 

@@ -11,6 +11,8 @@ use crate::history::{Form, History, Value};
 pub struct TransactionOptions {
     /// The consistency models. Anomalies that they forbid make a history invalid; others are only reported.
     pub consistency_models: Vec<ConsistencyModel>,
+    /// Further anomalies to forbid in lists and registers, as with Elle's option of that name.
+    pub anomalies: Vec<AnomalyKind>,
     /// Assumptions about registers. Lists need none.
     pub registers: RegisterOptions,
     /// Options for bank histories.
@@ -25,6 +27,7 @@ impl Default for TransactionOptions {
     fn default() -> Self {
         TransactionOptions {
             consistency_models: vec![ConsistencyModel::StrictSerializable],
+            anomalies: Vec::new(),
             registers: RegisterOptions::default(),
             bank: BankOptions::default(),
             time_limit: None,
@@ -34,42 +37,21 @@ impl Default for TransactionOptions {
 }
 
 impl TransactionOptions {
-    /// Whether one of the consistency models forbids such an anomaly.
+    /// Whether such an anomaly is forbidden, by a consistency model or by name.
     pub(crate) fn forbids(&self, kind: AnomalyKind) -> bool {
         self.consistency_models.iter().any(|model| model.forbids(kind))
-    }
-}
-
-/// What makes a history of transactions invalid: the anomalies that the consistency models forbid, and individually
-/// named ones.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Criteria<'a> {
-    pub(crate) options: &'a TransactionOptions,
-    pub(crate) anomalies: &'a [AnomalyKind],
-}
-
-impl<'a> Criteria<'a> {
-    /// The consistency models alone.
-    pub(crate) fn of(options: &'a TransactionOptions) -> Criteria<'a> {
-        Criteria {
-            options,
-            anomalies: &[],
-        }
+            || self.anomalies.iter().any(|&named| kind.implies(named))
     }
 
-    pub(crate) fn forbids(self, kind: AnomalyKind) -> bool {
-        self.options.forbids(kind) || self.anomalies.iter().any(|&named| kind.implies(named))
-    }
-
-    /// Whether every history that satisfies `model` meets these criteria.
-    pub(crate) fn are_met_by(self, model: ConsistencyModel) -> bool {
-        let models = &self.options.consistency_models;
+    /// Whether every history that satisfies `model` is valid under these options.
+    pub(crate) fn are_met_by(&self, model: ConsistencyModel) -> bool {
+        let models = &self.consistency_models;
         models.iter().all(|&weaker| model.implies(weaker))
             && self.anomalies.iter().all(|&kind| model.forbids(kind))
     }
 
     /// How to interpret a transaction's reads of its own appends.
-    pub(crate) fn own_appends(self) -> OwnAppends {
+    pub(crate) fn own_appends(&self) -> OwnAppends {
         match self.forbids(AnomalyKind::LostUpdate) {
             true => OwnAppends::Placed,
             false => OwnAppends::Pending,
@@ -79,11 +61,11 @@ impl<'a> Criteria<'a> {
     /// Whether the versions of a register must follow `evidence` (process order or real time). `Some(true)` if the
     /// options assume so, `Some(false)` if any other order would create a forbidden cycle, and `None` if they need
     /// not.
-    pub(crate) fn orders_versions(self, evidence: Evidence) -> Option<bool> {
+    pub(crate) fn orders_versions(&self, evidence: Evidence) -> Option<bool> {
         let given = match evidence {
             Evidence::Data => return None,
-            Evidence::Process => self.options.registers.sequential_keys,
-            Evidence::Realtime => self.options.registers.linearizable_keys,
+            Evidence::Process => self.registers.sequential_keys,
+            Evidence::Realtime => self.registers.linearizable_keys,
         };
         let forbids = |shape| self.forbids(AnomalyKind::Cycle(shape, evidence));
         (given || forbids(Shape::G1c) && forbids(Shape::GSingle)).then_some(given)
@@ -123,7 +105,8 @@ impl RegisterOptions {
 }
 
 /// How to treat a value that no transaction in the history wrote.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Unwritten {
     /// Reading it is an anomaly.
     Garbage,
@@ -148,10 +131,7 @@ impl Unwritten {
 
     /// The setting as it is written to the header of a rewritten history.
     pub(crate) fn name_of(history: &History, configured: Option<Unwritten>) -> &'static str {
-        match Unwritten::of(history, configured) {
-            Unwritten::Garbage => "garbage",
-            Unwritten::Outside => "outside",
-        }
+        Unwritten::of(history, configured).into()
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use checker::generate::{Values, seeds};
-use checker::internal::{Visibility, check_visibility};
 use checker::transactions::{ConsistencyModel, Workload};
-use checker::{CheckOptions, ModelName, Proof, Validity, check, sequential, verify};
+use checker::{
+    CheckOptions, ModelName, Proof, Validity, Visibility, check, check_visibility, sequential, verify,
+};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
@@ -133,7 +134,13 @@ fn stays_invalid(sample: &Sample, options: &CheckOptions, seed: u64) -> bool {
         let larger = merged(sample, &added, &mut random);
         let (results, text) = (results(&larger), larger.text());
         assert_eq!(results["valid"], false, "seed {seed}: {results}\n{text}");
-        let proof = verify(&results.to_string(), &read(&text), options).expect(&text);
+        let proof = verify(
+            &results.to_string(),
+            &read(&text),
+            options,
+            checker::Required::Any,
+        )
+        .expect(&text);
         assert!(
             !matches!(proof, Proof::Wrong(_)),
             "seed {seed}: {proof:?}, {results}\n{text}"
@@ -229,7 +236,13 @@ fn registers_have_the_same_verdict_under_model_scan() {
                 "seed {seed}\n{}",
                 sample.text()
             );
-            let proof = verify(&json!(analysis).to_string(), &history, &options).expect("results");
+            let proof = verify(
+                &json!(analysis).to_string(),
+                &history,
+                &options,
+                checker::Required::Any,
+            )
+            .expect("results");
             assert!(
                 !matches!(proof, Proof::Wrong(_)),
                 "seed {seed}: {proof:?}\n{}",

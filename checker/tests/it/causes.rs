@@ -69,7 +69,13 @@ fn counterexample_of(operations: &[Did]) -> Counterexample {
     let analysis = check(&history, &CheckOptions::default()).expect("checked");
     // The proof verifier rebuilds the same explanation.
     let json = serde_json::to_value(&analysis).expect("plain data");
-    let proof = verify(&json.to_string(), &history, &CheckOptions::default()).expect("a proof");
+    let proof = verify(
+        &json.to_string(),
+        &history,
+        &CheckOptions::default(),
+        checker::Required::Any,
+    )
+    .expect("a proof");
     assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}");
     match analysis.verdict {
         Verdict::Illegal(found) => *found,

@@ -208,7 +208,7 @@ fn what_shows_without_a_search_is_what_the_search_finds() {
             }
             if seed % 4 == 0 {
                 let results = serde_json::to_string(&analysis).expect("JSON");
-                let proof = verify(&results, &history, &options).expect("results");
+                let proof = verify(&results, &history, &options, checker::Required::Any).expect("results");
                 assert!(
                     matches!(proof, Proof::Holds { .. }),
                     "{model}, seed {seed}: {proof:?}\n{results}"

@@ -1,8 +1,7 @@
 //! Tests the eventual consistency checker against a brute-force search over the writes that each read may have seen.
 
 use checker::history::History;
-use checker::internal::{Convergence, Eventual, check_convergence};
-use checker::{CheckOptions, verify};
+use checker::{CheckOptions, Convergence, Eventual, check_convergence, verify};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
@@ -77,9 +76,14 @@ fn checked(ops: &[Op]) -> Convergence {
 
 /// The exit code of `verify-proof`.
 fn verified(ops: &[Op], results: &Json) -> u8 {
-    verify(&results.to_string(), &history(ops), &CheckOptions::default())
-        .expect("results")
-        .exit_code()
+    verify(
+        &results.to_string(),
+        &history(ops),
+        &CheckOptions::default(),
+        checker::Required::Any,
+    )
+    .expect("results")
+    .exit_code()
 }
 
 /// Whether the node that served `later` had already responded to `earlier`, and has not restarted since. A restart that

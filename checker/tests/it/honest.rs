@@ -124,7 +124,7 @@ fn results_hold_of_their_history_and_of_others_only_if_they_are_true() {
                 for (from, (_, results, claimed)) in found.iter().enumerate() {
                     let context =
                         || format!("{header}, {name}: results of seed {from}, seed {at}: {results}");
-                    let proof = verify(results, history, &all).expect("results");
+                    let proof = verify(results, history, &all, checker::Required::Any).expect("results");
                     match proof {
                         Proof::Holds { .. } if at == from => own[usize::from(*legal)] += 1,
                         Proof::Holds { .. } => {

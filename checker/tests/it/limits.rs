@@ -269,7 +269,11 @@ fn a_stream_ends_in_time() {
         time_limit: Some(Duration::ZERO),
         ..CheckOptions::default()
     };
-    let verdict = Monitor::stream(file, &options).expect("judged").verdict;
+    let verdict = Monitor::stream(std::fs::File::open(file).expect("the file"), None, |_| {
+        Ok(options.clone())
+    })
+    .expect("judged")
+    .verdict;
     assert!(
         matches!(verdict, Verdict::Unknown(Limit::Time { .. })),
         "{verdict:?}"
@@ -341,7 +345,7 @@ fn a_stream_that_is_held_whole_ends_where_there_is_no_room() {
         lines.write(&event).expect("memory");
     }
     let lines = lines.into_inner().expect("memory");
-    let streamed = Monitor::stream_from(&*lines, None, &options);
+    let streamed = Monitor::stream(&*lines, None, |_| Ok(options));
     for outcome in [monitor.finish(), streamed] {
         let analysis = outcome.expect("judged");
         let Verdict::Unknown(limit @ Limit::Memory { .. }) = &analysis.verdict else {

@@ -20,6 +20,7 @@ mod measures;
 mod models;
 mod mutations;
 mod options;
+mod own_model;
 mod printed;
 mod program;
 mod proof;

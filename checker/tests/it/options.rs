@@ -196,6 +196,7 @@ fn values_that_hold_keys_are_split_if_a_read_shows_it_or_that_is_asked_for() {
         .replace(":f :read :value [:a 1]", ":f :read :value [:b nil]");
     let split = ReadOptions {
         tuples: Tuples::Independent,
+        ..ReadOptions::default()
     };
     let keys = |text: &str, options: &ReadOptions| {
         let history = History::read(text.as_bytes(), None, options).expect("a history");

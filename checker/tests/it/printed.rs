@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use checker::generate::{Bug, Simulation, Values, seeds};
 use checker::history::{EventKind, History, Outcome, Process, ProcessId};
-use checker::internal::{Visibility, check_visibility};
 use checker::transactions::{ConsistencyModel, Workload};
-use checker::{Anomaly, CheckOptions, Counterexample, ModelName, Verdict, check, sequential};
+use checker::{
+    Anomaly, CheckOptions, Counterexample, ModelName, Verdict, Visibility, check, check_visibility,
+    sequential,
+};
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

@@ -91,12 +91,13 @@ fn every_verdict_of_the_corpus_holds() {
     for (name, options) in histories() {
         let history = open(&name);
         let results = results(&history, &options);
-        let proof = verify(&results.to_string(), &history, &options).expect("results of this history");
+        let proof = verify(&results.to_string(), &history, &options, checker::Required::Any)
+            .expect("results of this history");
         assert!(matches!(proof, Proof::Holds { .. }), "{name}: {proof:?}");
         // A run nests the same results under `analysis`, next to its own verdict.
         let nested = json!({"valid": false, "test": "t", "analysis": results}).to_string();
         assert_eq!(
-            verify(&nested, &history, &options).expect("results"),
+            verify(&nested, &history, &options, checker::Required::Any).expect("results"),
             proof,
             "{name}"
         );
@@ -172,7 +173,7 @@ fn no_proof_holds_that_was_tampered_with() {
         let history = open(&name);
         let results = results(&history, &options);
         for (what, forged) in forgeries(&results) {
-            let proof = verify(&forged.to_string(), &history, &options);
+            let proof = verify(&forged.to_string(), &history, &options, checker::Required::Any);
             match proof {
                 // If the wording differs, the verifier prints its own explanation in a note.
                 Ok(Proof::Holds { notes, .. }) if is_telling(&what) => {
@@ -245,7 +246,7 @@ fn sequential_consistency_verdicts_are_proven() {
     for (history, shown) in [(&late, "valid"), (&crossed, "invalid")] {
         let results = sequentially(history);
         assert_eq!(results["question"], "sequential");
-        let proof = verify(&results.to_string(), history, &options).expect("results");
+        let proof = verify(&results.to_string(), history, &options, checker::Required::Any).expect("results");
         let Proof::Holds { shown: found, .. } = &proof else {
             panic!("{proof:?}\n{results}")
         };
@@ -254,7 +255,7 @@ fn sequential_consistency_verdicts_are_proven() {
             "{found}"
         );
         for (what, forged) in forgeries(&results) {
-            let proof = verify(&forged.to_string(), history, &options);
+            let proof = verify(&forged.to_string(), history, &options, checker::Required::Any);
             let holds = matches!(proof, Ok(Proof::Holds { .. }));
             let may = is_telling(&what) || claims_less(&what, &forged, &results);
             assert_eq!(holds, may, "{what}: {proof:?}");
@@ -262,10 +263,10 @@ fn sequential_consistency_verdicts_are_proven() {
         // The same results do not prove linearizability. Results that name no property are undecided, not wrong.
         let mut other = results.clone();
         other["question"] = json!("linearizable");
-        let proof = verify(&other.to_string(), history, &options).expect("results");
+        let proof = verify(&other.to_string(), history, &options, checker::Required::Any).expect("results");
         assert!(matches!(proof, Proof::Wrong(_)), "{proof:?}");
         other.as_object_mut().expect("an object").remove("question");
-        let proof = verify(&other.to_string(), history, &options).expect("results");
+        let proof = verify(&other.to_string(), history, &options, checker::Required::Any).expect("results");
         assert!(
             matches!(&proof, Proof::Undecided(why) if why.contains("do not record the consistency model")),
             "{proof:?}"
@@ -297,7 +298,8 @@ fn an_order_that_breaks_only_time_proves_only_what_needs_no_clock() {
         for (found, holds) in [(&linearizable, in_time), (&sequential, by_process)] {
             let mut forged = found.clone();
             *forged.pointer_mut(place).expect("an order") = order.clone();
-            let proof = verify(&forged.to_string(), &history, &options).expect("results");
+            let proof =
+                verify(&forged.to_string(), &history, &options, checker::Required::Any).expect("results");
             assert_eq!(matches!(proof, Proof::Holds { .. }), holds, "{order}: {proof:?}");
             assert_eq!(matches!(proof, Proof::Wrong(_)), !holds, "{order}: {proof:?}");
         }
@@ -325,7 +327,7 @@ fn every_key_reported_invalid_is_verified() {
     ] {
         let mut forged = found.clone();
         forged["illegal_keys"] = keys.clone();
-        let proof = verify(&forged.to_string(), &history, &all).expect("results");
+        let proof = verify(&forged.to_string(), &history, &all, checker::Required::Any).expect("results");
         assert_eq!(matches!(proof, Proof::Holds { .. }), holds, "{keys}: {proof:?}");
         assert_eq!(matches!(proof, Proof::Wrong(_)), !holds, "{keys}: {proof:?}");
     }
@@ -337,7 +339,9 @@ fn a_question_that_such_a_history_is_not_asked_is_refused() {
     let options = CheckOptions::default();
     let mut forged = results(&history, &options);
     forged["question"] = json!("transactions");
-    let Proof::Wrong(fault) = verify(&forged.to_string(), &history, &options).expect("results") else {
+    let Proof::Wrong(fault) =
+        verify(&forged.to_string(), &history, &options, checker::Required::Any).expect("results")
+    else {
         panic!("it holds no transactions");
     };
     assert_eq!(fault.place, "question");
@@ -352,7 +356,8 @@ fn every_recorded_history_has_its_sequential_verdict_proven() {
     {
         let history = open(name);
         let results = sequentially(&history);
-        let proof = verify(&results.to_string(), &history, &options).expect("results");
+        let proof =
+            verify(&results.to_string(), &history, &options, checker::Required::Any).expect("results");
         assert!(matches!(proof, Proof::Holds { .. }), "{name}: {proof:?}");
     }
 }
@@ -364,7 +369,7 @@ fn a_question_of_which_there_is_no_proof_is_undecided() {
     let measured = stale_bound(&history, &options, StaleLimits::default()).expect("registers");
     let measured = serde_json::to_string(&measured).expect("JSON");
     for results in [&*measured, r#"{"valid":true,"question":"some-day","witness":{}}"#] {
-        let proof = verify(results, &history, &options).expect("results");
+        let proof = verify(results, &history, &options, checker::Required::Any).expect("results");
         assert!(matches!(proof, Proof::Undecided(_)), "{results}: {proof:?}");
     }
 }
@@ -377,7 +382,9 @@ fn a_fault_names_the_place_and_the_line() {
     let read = &mut results["counterexample"]["operations"][2];
     assert_eq!(read["f"], "get");
     read["output"] = json!(5);
-    let Proof::Wrong(fault) = verify(&results.to_string(), &history, &options).expect("results") else {
+    let Proof::Wrong(fault) =
+        verify(&results.to_string(), &history, &options, checker::Required::Any).expect("results")
+    else {
         panic!("the history says 4");
     };
     assert_eq!(
@@ -396,7 +403,9 @@ fn an_edge_that_does_not_follow_is_named() {
         {"from": 2, "to": 0, "because": "so"},
         {"from": 0, "to": 2, "because": "so"},
     ]);
-    let Proof::Wrong(fault) = verify(&results.to_string(), &history, &options).expect("results") else {
+    let Proof::Wrong(fault) =
+        verify(&results.to_string(), &history, &options, checker::Required::Any).expect("results")
+    else {
         panic!("nothing says that the read came before the write that it read");
     };
     assert_eq!(fault.place, "counterexample.cycle[0]");
@@ -406,13 +415,25 @@ fn an_edge_that_does_not_follow_is_named() {
 fn a_proof_of_another_history_is_none() {
     let options = CheckOptions::default();
     let results = results(&open("stale-read.jsonl"), &options).to_string();
-    let proof = verify(&results, &open("cas-not-atomic.jsonl"), &options).expect("results");
+    let proof = verify(
+        &results,
+        &open("cas-not-atomic.jsonl"),
+        &options,
+        checker::Required::Any,
+    )
+    .expect("results");
     assert!(matches!(proof, Proof::Wrong(_)), "{proof:?}");
     let other = CheckOptions {
         init: Some(Value::Int(7)),
         ..CheckOptions::default()
     };
-    let proof = verify(&results, &open("stale-read.jsonl"), &other).expect("results");
+    let proof = verify(
+        &results,
+        &open("stale-read.jsonl"),
+        &other,
+        checker::Required::Any,
+    )
+    .expect("results");
     let Proof::Wrong(fault) = proof else {
         panic!("the proof begins with nil");
     };
@@ -433,10 +454,13 @@ fn what_is_no_proof_is_bad_input() {
         r#"{"valid":7}"#,
         "{}{}",
     ] {
-        assert!(verify(text, &history, &options).is_err(), "{text}");
+        assert!(
+            verify(text, &history, &options, checker::Required::Any).is_err(),
+            "{text}"
+        );
     }
     let unknown = r#"{"valid":"unknown","model":"kv","init":null,"operations":4,"subhistories":1}"#;
-    let proof = verify(unknown, &history, &options).expect("results");
+    let proof = verify(unknown, &history, &options, checker::Required::Any).expect("results");
     assert!(matches!(proof, Proof::Undecided(_)), "{proof:?}");
 }
 
@@ -450,7 +474,7 @@ fn what_results_invent_is_named() {
     for (field, invented) in [("faults", json!(["n2 was killed"])), ("culprit", json!("n2"))] {
         let mut forged = results.clone();
         forged["counterexample"][field] = invented;
-        let proof = verify(&forged.to_string(), &history, &options).expect("results");
+        let proof = verify(&forged.to_string(), &history, &options, checker::Required::Any).expect("results");
         let Proof::Holds { notes, .. } = &proof else {
             panic!("{proof:?}")
         };

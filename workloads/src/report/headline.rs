@@ -309,8 +309,7 @@ impl Brief {
         }
         let header = input.history.header();
         let mut meaning = kept(analysis, header).to_owned();
-        let notes = checker::internal::notes(input.history, analysis);
-        meaning.extend(notes.iter().map(|note| format!(" Note: {note}.")));
+        meaning.extend(analysis.notes.iter().map(|note| format!(" Note: {note}.")));
         self.no_violation(
             input,
             &checked,

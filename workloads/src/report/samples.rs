@@ -206,6 +206,7 @@ fn judged(history: &History, verdict: Verdict) -> Analysis {
         subhistories: 118,
         streamed: false,
         illegal_keys: Vec::new(),
+        notes: Vec::new(),
         elapsed: Duration::from_millis(214),
     }
 }

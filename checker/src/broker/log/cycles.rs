@@ -1,8 +1,9 @@
 //! Finds cycles of dependencies among the transactions of a log: one for each strongly connected component.
 
-use std::collections::VecDeque;
-
-use rustc_hash::{FxHashMap, FxHashSet};
+use petgraph::algo::astar;
+use petgraph::graph::{DiGraph, NodeIndex};
+use petgraph::visit::{EdgeFiltered, EdgeRef};
+use rustc_hash::FxHashSet;
 
 use super::anomalies::Case;
 use super::read::Log;
@@ -86,49 +87,31 @@ fn reads<'a>(log: &'a Log<'_>) -> impl Iterator<Item = Edge> + 'a {
 }
 
 fn cycles(log: &Log<'_>, vertices: usize, edges: Vec<Edge>) -> Vec<Case> {
-    // A counting sort by source.
-    let mut starts = vec![0; vertices + 1];
-    edges.iter().for_each(|&(from, _)| starts[from as usize] += 1);
-    (1..=vertices).for_each(|vertex| starts[vertex] += starts[vertex - 1]);
-    let mut targets = vec![0; edges.len()];
-    for &(from, to) in &edges {
-        starts[from as usize] -= 1;
-        targets[starts[from as usize]] = to;
-    }
-    let successors = |vertex: usize| {
-        targets[starts[vertex]..starts[vertex + 1]]
-            .iter()
-            .map(|&to| to as usize)
+    let mut graph = DiGraph::<(), ()>::with_capacity(vertices, edges.len());
+    (0..vertices).for_each(|_| _ = graph.add_node(()));
+    graph.extend_with_edges(edges);
+    let components = ranks(vertices, |from| {
+        graph.neighbors(NodeIndex::new(from)).map(NodeIndex::index)
+    });
+    let inside = EdgeFiltered::from_fn(&graph, |edge| {
+        components[edge.source().index()] == components[edge.target().index()]
+    });
+    let is_operation = |vertex: &NodeIndex| vertex.index() < log.history.len();
+    let mut searched = FxHashSet::default();
+    let roots = graph.node_indices().filter(is_operation);
+    let roots = roots.filter(|root| searched.insert(components[root.index()]));
+    let cycle = |root| {
+        let (_, path) = astar(
+            &inside,
+            root,
+            |last| graph.contains_edge(last, root),
+            |_| 1,
+            |_| 0,
+        )?;
+        let operations = path.into_iter().filter(is_operation);
+        Some(Case::Cycle(
+            operations.map(|op| OpId(op.index() as u32)).collect(),
+        ))
     };
-    let components = ranks(vertices, successors);
-    let (mut reported, mut cases) = (FxHashSet::default(), Vec::new());
-    for root in 0..log.history.len() {
-        let inside = |vertex: usize| successors(vertex).filter(|&to| components[to] == components[root]);
-        if inside(root).next().is_some() && reported.insert(components[root]) {
-            let operations = shortest_cycle(root, inside)
-                .into_iter()
-                .filter(|&vertex| vertex < log.history.len());
-            cases.push(Case::Cycle(operations.map(|op| OpId(op as u32)).collect()));
-        }
-    }
-    cases
-}
-
-/// A shortest cycle through `root`, which must lie on one.
-fn shortest_cycle<I: Iterator<Item = usize>>(root: usize, successors: impl Fn(usize) -> I) -> Vec<usize> {
-    let mut parents: FxHashMap<usize, usize> = FxHashMap::default();
-    let mut queue = VecDeque::from([root]);
-    while !parents.contains_key(&root) {
-        let vertex = queue.pop_front().expect("the root lies on a cycle");
-        for next in successors(vertex) {
-            parents.entry(next).or_insert_with(|| {
-                queue.push_back(next);
-                vertex
-            });
-        }
-    }
-    let back = |vertex: &usize| (*vertex != root).then(|| parents[vertex]);
-    let mut cycle: Vec<usize> = std::iter::successors(Some(parents[&root]), back).collect();
-    cycle.reverse();
-    cycle
+    roots.filter_map(cycle).collect()
 }

@@ -114,7 +114,7 @@ pub(super) fn streamed_here(time: Duration, memory: u64) -> io::Result<()> {
         ..CheckOptions::default()
     };
     let began = Instant::now();
-    let analysis = Monitor::stream(Path::new("-"), &options).map_err(io::Error::other)?;
+    let analysis = Monitor::stream(io::stdin(), None, |_| Ok(options)).map_err(io::Error::other)?;
     let used = Used::so_far();
     let measured = Measured {
         verdict: word(&analysis.verdict),

@@ -291,20 +291,16 @@ fn print_row(name: &str, ours: &Measured, theirs: Option<&Measured>) -> io::Resu
 /// The directory that holds the histories during the benchmark.
 struct Folder {
     path: PathBuf,
-    kept: bool,
+    /// Holds the histories unless the user named a folder.
+    temporary: tempfile::TempDir,
 }
 
 impl Folder {
     fn new(kept: Option<&Path>) -> io::Result<Folder> {
-        let path = match kept {
-            Some(path) => path.to_owned(),
-            None => std::env::temp_dir().join(format!("checker-bench-{}", std::process::id())),
-        };
+        let temporary = tempfile::TempDir::with_prefix("checker-bench-")?;
+        let path = kept.unwrap_or(temporary.path()).to_owned();
         fs::create_dir_all(&path)?;
-        Ok(Folder {
-            path,
-            kept: kept.is_some(),
-        })
+        Ok(Folder { path, temporary })
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -318,15 +314,10 @@ impl Folder {
     }
 
     fn discard(&self, file: &Path) -> io::Result<()> {
-        if self.kept { Ok(()) } else { fs::remove_file(file) }
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        if !self.kept {
-            // Best effort: this is a temporary directory, and `drop` cannot return an error.
-            let _ = fs::remove_dir_all(&self.path);
+        if self.path != self.temporary.path() {
+            Ok(())
+        } else {
+            fs::remove_file(file)
         }
     }
 }

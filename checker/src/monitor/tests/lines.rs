@@ -11,8 +11,12 @@ const SEEN: &str = r#""process":0,"type":"ok","f":"get","value":null"#;
 
 /// The error for the first rejected line. Asserts that every later line and `finish` return the same error.
 fn refused(lines: &[String]) -> Option<String> {
-    let mut monitor =
-        Monitor::of_file("h", &Header::for_model("register"), &CheckOptions::default()).expect("a model");
+    let mut monitor = Monitor::named(
+        &Header::for_model("register"),
+        &CheckOptions::default(),
+        Some("h".into()),
+    )
+    .expect("a model");
     let mut first: Option<String> = None;
     for (number, line) in (2..).zip(lines) {
         match (monitor.push_line(line.as_bytes(), number), &first) {

@@ -114,7 +114,7 @@ fn a_truncated_stream_is_checked_up_to_its_end() {
         let whole = History::read(there, None, &ReadOptions::default()).expect("a history");
         let whole = word(&check(&whole, &plain()).expect("judged").verdict);
         let pieces = Pieces { rest: there, random };
-        let found = Monitor::stream_from(pieces, None, &plain()).expect("judged");
+        let found = Monitor::stream(pieces, None, |_| Ok(plain())).expect("judged");
         assert_eq!(word(&found.verdict), whole, "seed {seed}, {} bytes", there.len());
         match whole {
             "legal" => legal += 1,

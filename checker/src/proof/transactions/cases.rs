@@ -163,7 +163,7 @@ fn cycle(claimed: &ClaimedCase<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
     // which makes the cycle a stronger anomaly here, so accept the weaker claim.
     let understated = matches!(claimed.kind, AnomalyKind::Cycle(Shape::GSingle, evidence)
         if !facts.lists
-            && facts.criteria.orders_versions(evidence) == Some(false)
+            && facts.options.orders_versions(evidence) == Some(false)
             && is.implies(AnomalyKind::Cycle(Shape::G1c, evidence)));
     if !is.implies(claimed.kind) && !understated {
         return Err(claimed.fault(format!("the cycle is a {is}, not a {}", claimed.kind)));
@@ -353,7 +353,7 @@ fn cyclic_versions(facts: &Facts<'_>, named: &[OpId], key: &Value) -> bool {
             follows.entry(read).or_default().push(wrote);
         }
     }
-    let given = |evidence| facts.criteria.orders_versions(evidence) == Some(true);
+    let given = |evidence| facts.options.orders_versions(evidence) == Some(true);
     let touches = facts
         .touches(key)
         .iter()

@@ -30,7 +30,7 @@ impl Facts<'_> {
                 && self.of_id(from).process == self.of_id(to).process)
                 .then(|| evident(Evidence::Process)),
             Relation::Wr => self.read_from(from, to).then_some(DATA),
-            Relation::Ww => self.overwrote(from, to).map(|rests| {
+            Relation::Ww => self.overwrote(from, to, false).map(|rests| {
                 let certain = |id: OpId| self.of_id(id).outcome == Outcome::Ok;
                 match certain(from) && certain(to) {
                     true => rests,
@@ -42,7 +42,7 @@ impl Facts<'_> {
                     },
                 }
             }),
-            Relation::Rw => self.missed(from, to),
+            Relation::Rw => self.overwrote(from, to, true),
         }
     }
 
@@ -60,32 +60,20 @@ impl Facts<'_> {
         })
     }
 
-    /// What `to` wrote came after what `from` wrote.
-    fn overwrote(&self, from: OpId, to: OpId) -> Option<Rests> {
+    /// `to` wrote what came after what `from` read, or else after what it wrote.
+    fn overwrote(&self, from: OpId, to: OpId, is_read: bool) -> Option<Rests> {
         let mut best: Option<Rests> = None;
         for key in self.keys(from) {
-            for (_, earlier) in self.writes(from, key) {
+            let accesses = match is_read {
+                true => Vec::from_iter(self.reads(from, key)),
+                false => Vec::from_iter(self.writes(from, key)),
+            };
+            for (_, earlier) in accesses {
                 for (_, later) in self.writes(to, key) {
                     let rests = match self.lists {
+                        true if is_read => self.beyond(key, self.shown(earlier), later).then_some(DATA),
                         true => self.before_in_list(key, earlier, later).then_some(DATA),
                         false => self.before_in_register(key, earlier, to, later),
-                    };
-                    best = best.into_iter().chain(rests).min();
-                }
-            }
-        }
-        best
-    }
-
-    /// `to` wrote what came after what `from` read.
-    fn missed(&self, from: OpId, to: OpId) -> Option<Rests> {
-        let mut best: Option<Rests> = None;
-        for key in self.keys(from) {
-            for (_, read) in self.reads(from, key) {
-                for (_, later) in self.writes(to, key) {
-                    let rests = match self.lists {
-                        true => self.beyond(key, self.shown(read), later).then_some(DATA),
-                        false => self.before_in_register(key, read, to, later),
                     };
                     best = best.into_iter().chain(rests).min();
                 }
@@ -147,7 +135,7 @@ impl Facts<'_> {
         [Evidence::Process, Evidence::Realtime]
             .into_iter()
             .filter_map(|evidence| {
-                let given = self.criteria.orders_versions(evidence)?;
+                let given = self.options.orders_versions(evidence)?;
                 let rests = match given {
                     true => DATA,
                     false => Rests {

@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use crate::history::{History, NEVER, OpId, Outcome, Value};
 use crate::proof::outcome::Fault;
 use crate::sort::ColdSort;
-use crate::verdict::{AnomalyKind, Criteria, ModelName, Unwritten};
+use crate::verdict::{AnomalyKind, ModelName, TransactionOptions, Unwritten};
 
 /// All transactions of a history, indexed by their reads and writes.
 pub(super) struct Facts<'a> {
@@ -14,7 +14,7 @@ pub(super) struct Facts<'a> {
     /// The initial value of every register.
     pub(super) init: Value,
     pub(super) garbage: Unwritten,
-    pub(super) criteria: Criteria<'a>,
+    pub(super) options: &'a TransactionOptions,
     /// Initial values that differ from `init`, by key.
     prefilled: FxHashMap<Value, Value>,
     pub(super) all: Vec<Transaction>,
@@ -56,16 +56,15 @@ impl<'a> Facts<'a> {
     pub(super) fn of(
         history: &'a History,
         model: ModelName,
-        criteria: Criteria<'a>,
+        options: &'a TransactionOptions,
     ) -> Result<Facts<'a>, Fault> {
-        let options = criteria.options;
         let lists = model == ModelName::ListAppend;
         let mut facts = Facts {
             history,
             lists,
             init: options.registers.init_of(history),
             garbage: Unwritten::of(history, options.registers.unwritten),
-            criteria,
+            options,
             prefilled: FxHashMap::default(),
             all: Vec::with_capacity(history.len()),
             writers: FxHashMap::default(),

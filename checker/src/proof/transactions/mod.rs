@@ -37,8 +37,8 @@ use crate::model::scan::as_registers;
 use crate::model::{CheckError, as_transactions};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    AnomalyKind, Asked, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName, OwnAppends,
-    TransactionOptions, Visibility, boundary,
+    AnomalyKind, Asked, CheckOptions, ConsistencyModel, Evidence, ModelName, OwnAppends, TransactionOptions,
+    Visibility, boundary,
 };
 use cases::{ClaimedCase, operation};
 use facts::Facts;
@@ -87,13 +87,12 @@ pub(super) fn verify(
             history: &registers,
             model: ModelName::RwRegister,
             options: &options,
-            anomalies: &[],
         };
         return Ok(question.counterexample(found, history).unwrap_or(proof));
     }
     // Report a malformed history as an error in the input, not as a wrong proof.
     validate(history, model, &options)?;
-    let anomalies = match named_anomalies(claim) {
+    options.anomalies = match named_anomalies(claim) {
         Ok(anomalies) => anomalies,
         Err(fault) => return Ok(fault.into()),
     };
@@ -101,7 +100,6 @@ pub(super) fn verify(
         history,
         model,
         options: &options,
-        anomalies: &anomalies,
     };
     Ok(question.shown(&claim.verdict).unwrap_or_else(Proof::from))
 }
@@ -122,7 +120,6 @@ pub(super) fn verify_visibility(
         history: &steps,
         model,
         options: &options,
-        anomalies: &[],
     };
     let proof = claim
         .check_settings(&options.registers.init_of(history), 1)
@@ -197,7 +194,6 @@ struct Question<'a> {
     history: &'a History,
     model: ModelName,
     options: &'a TransactionOptions,
-    anomalies: &'a [AnomalyKind],
 }
 
 impl Question<'_> {
@@ -229,7 +225,7 @@ impl Question<'_> {
         let name = found["anomaly"].as_str().unwrap_or_default();
         let may_diverge = rules.iter().all(|rule| rule.is_per_key());
         let kind = facts::kind(name).filter(|&kind| {
-            self.criteria().forbids(kind) && !(may_diverge && kind == AnomalyKind::IncompatibleOrder)
+            self.options.forbids(kind) && !(may_diverge && kind == AnomalyKind::IncompatibleOrder)
         });
         let claimed = ClaimedCase::read(
             found,
@@ -264,7 +260,7 @@ impl Question<'_> {
     fn committed(&self, listed: &Json) -> Result<Proof, Fault> {
         let rule = self
             .visibility()
-            .filter(|_| self.criteria().are_met_by(ConsistencyModel::Prefix));
+            .filter(|_| self.options.are_met_by(ConsistencyModel::Prefix));
         let Some(rule) = rule.filter(|rule| rule.is_atomic()) else {
             return self.legal(None);
         };
@@ -348,7 +344,7 @@ impl Question<'_> {
             AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects, false),
             AnomalyKind::NoSnapshotOrder(respects) => orders::check(claimed, &facts, respects, true),
             AnomalyKind::Cycle(..) | AnomalyKind::IncompatibleOrder | AnomalyKind::G1b
-                if self.criteria().own_appends() == OwnAppends::Pending =>
+                if self.options.own_appends() == OwnAppends::Pending =>
             {
                 cases::check(claimed, &facts.without_own_appends())
             }
@@ -445,7 +441,12 @@ impl Question<'_> {
             let problem = format!("an order that makes the history {satisfied} does not make it {more}");
             return Err(Fault::new("witness.respects", problem));
         }
-        if let Some(kind) = self.anomalies.iter().find(|&&kind| !satisfied.forbids(kind)) {
+        if let Some(kind) = self
+            .options
+            .anomalies
+            .iter()
+            .find(|&&kind| !satisfied.forbids(kind))
+        {
             let problem = format!("an order that makes the history {satisfied} does not exclude {kind}");
             return Err(Fault::new("witness.respects", problem));
         }
@@ -465,14 +466,7 @@ impl Question<'_> {
     }
 
     fn facts(&self) -> Result<Facts<'_>, Fault> {
-        Facts::of(self.history, self.model, self.criteria())
-    }
-
-    fn criteria(&self) -> Criteria<'_> {
-        Criteria {
-            options: self.options,
-            anomalies: self.anomalies,
-        }
+        Facts::of(self.history, self.model, self.options)
     }
 
     fn kind(&self, place: &str, name: &str) -> Result<AnomalyKind, Fault> {
@@ -480,7 +474,7 @@ impl Question<'_> {
     }
 
     fn forbidden(&self, kind: AnomalyKind) -> bool {
-        self.criteria().forbids(kind) || self.broken_rule(kind).is_some()
+        self.options.forbids(kind) || self.broken_rule(kind).is_some()
     }
 
     fn visibility(&self) -> Option<Visibility> {

@@ -13,10 +13,10 @@ use super::jsonl::{header_of, in_lower_case, misplaced_result, wrapper_hint};
 use super::names::is_process;
 use super::source::Source;
 use super::stamp::displayed;
-use super::{ReadMode, Tuples, is_keyed_read, refuse_unsplit, unreadable};
+use super::{ReadOptions, Tuples, is_keyed_read, refuse_unsplit, unreadable};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
-    RawEvent, Value, Word, weight_of_fields, writes,
+    RawEvent, Value, Word, writes,
 };
 use crate::sort::ColdSort;
 use parser::{ODD_MAP, Parser, Spot, Stop};
@@ -25,14 +25,14 @@ use parser::{ODD_MAP, Parser, Spot, Stop};
 const HEADER_COMMENT: &str = "; ordeal ";
 
 /// Whether the first operations have `[key value]` pairs as values, as `jepsen.independent` writes them.
-pub(super) fn is_keyed(first: &[u8], mode: &ReadMode) -> bool {
+pub(super) fn is_keyed(first: &[u8], options: &ReadOptions) -> bool {
     let mut parser = Parser::new(first);
     if parser.open_events().is_err() {
         return false;
     }
     while let Ok(Some('{')) = parser.peek() {
         let spot = parser.spot();
-        let Ok(Numbered { event, .. }) = event(&mut parser, spot, Tuples::Values, mode) else {
+        let Ok(Numbered { event, .. }) = event(&mut parser, spot, Tuples::Values, options) else {
             return false;
         };
         let begins = event.kind == EventKind::Invoke && event.process != Process::Nemesis;
@@ -52,7 +52,7 @@ pub(super) fn begins_with_event(first: &[u8]) -> bool {
 
 /// Reads a whole stream. The order is that of the indexes where every event has one, else that of the file.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
-    let (memory_limit, mode) = (from.memory_limit, from.mode.clone());
+    let (memory_limit, options) = (from.options.memory(), from.options.clone());
     let mut parser = Parser::new(from);
     let to_error = |stop| stopped(&name, stop);
     let comment = parser.first_comment().map_err(to_error)?;
@@ -87,7 +87,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     parser.keeps_floats = converted;
     let close = parser.open_events().map_err(to_error)?;
     while let Some(spot) = parser.next_event(close).map_err(to_error)? {
-        let event = event(&mut parser, spot, tuples, &mode).map_err(to_error)?;
+        let event = event(&mut parser, spot, tuples, &options).map_err(to_error)?;
         let begins = event.event.kind == EventKind::Invoke && event.event.process != Process::Nemesis;
         refuse_unsplit(tuples, begins, &event.event.f, &event.event.value)
             .map_err(|flaw| malformed(&name, spot, flaw))?;
@@ -131,10 +131,10 @@ struct Line<'a> {
     same: u64,
     log: Log,
     order: Order,
-    /// The interned function and node names of buffered events.
-    names: Vec<String>,
+    /// The interned function names of buffered events.
+    names: Vec<Name>,
     /// The position of each of `names`.
-    numbers: FxHashMap<String, usize>,
+    numbers: FxHashMap<Name, u32>,
     /// The open writes whose invocation has no `:value`. Their completion must have one.
     valueless: FxHashMap<Process, Spot>,
     has_invocations: bool,
@@ -170,23 +170,20 @@ enum Order {
 struct Waiting {
     spot: Spot,
     index: u64,
-    time: Nanos,
-    process: Process,
-    kind: EventKind,
-    f: u32,
-    key: Word,
-    value: Word,
-    /// The rarely used fields.
-    more: Option<Box<More>>,
+    event: Buffered,
 }
 
-struct More {
-    error: Option<String>,
-    current: Word,
-    rev: Option<i64>,
-    node: Option<u32>,
-    intended: Option<Nanos>,
-    other: serde_json::Map<String, serde_json::Value>,
+enum Buffered {
+    /// A client's event without any of the rarely used fields. `f` is a position in [`Line::names`].
+    Plain {
+        time: Nanos,
+        process: ProcessId,
+        kind: EventKind,
+        f: u32,
+        key: Word,
+        value: Word,
+    },
+    Whole(Box<Event>),
 }
 
 impl Line<'_> {
@@ -279,100 +276,73 @@ impl Line<'_> {
     }
 
     fn wait(&mut self, event: Event, spot: Spot) -> Result<(), HistoryError> {
-        let texts = [Some(&*event.f), event.error.as_deref(), event.node.as_deref()];
-        self.builder.unpooled += size_of::<Waiting>()
-            + texts.into_iter().flatten().map(str::len).sum::<usize>()
-            + weight_of_fields(&event.other);
-        let (names, numbers) = (&mut self.names, &mut self.numbers);
-        let mut number = |name: &str| {
-            numbers.get(name).copied().unwrap_or_else(|| {
-                numbers.insert(name.to_owned(), names.len());
-                names.push(name.to_owned());
-                names.len() - 1
-            }) as u32
-        };
-        let pool = &mut self.builder.history.pool;
-        let key = match event.key {
-            None => Word::ABSENT,
-            Some(key) => {
-                let key = pool.add(key);
-                pool.settled(key)
-            }
-        };
-        let plain = event.error.is_none()
+        let is_plain = event.error.is_none()
             && event.current.is_none()
             && event.rev.is_none()
             && event.node.is_none()
             && event.intended.is_none()
             && event.other.is_empty();
-        let waiting = Waiting {
-            spot,
-            index: event.index,
-            time: event.time,
-            process: event.process,
-            kind: event.kind,
-            f: number(&event.f),
-            key,
-            value: pool.add_for(&event.f, event.value),
-            more: (!plain).then(|| {
-                Box::new(More {
-                    error: event.error,
-                    current: event.current.map_or(Word::ABSENT, |current| pool.add(current)),
-                    rev: event.rev,
-                    node: event.node.map(|node| number(&node)),
-                    intended: event.intended,
-                    other: event.other,
-                })
-            }),
+        self.builder.unpooled += size_of::<Waiting>() + event.f.len();
+        let index = event.index;
+        let event = match event.process {
+            Process::Client(process) if is_plain => {
+                let f = *self.numbers.entry(event.f.clone()).or_insert_with(|| {
+                    self.names.push(event.f.clone());
+                    self.names.len() as u32 - 1
+                });
+                let pool = &mut self.builder.history.pool;
+                let (key, value) = (pool.add_key(event.key), pool.add_for(&event.f, event.value));
+                Buffered::Plain {
+                    time: event.time,
+                    process,
+                    kind: event.kind,
+                    f,
+                    key,
+                    value,
+                }
+            }
+            _ => {
+                self.builder.unpooled += size_of::<Event>() + event.heap_bytes();
+                Buffered::Whole(Box::new(event))
+            }
         };
         if let Order::Waiting(all) = &mut self.order {
-            all.push(waiting);
+            all.push(Waiting { spot, index, event });
         }
         Ok(())
     }
 
     /// Adds a buffered event to the history.
-    fn take(&mut self, event: Waiting) -> Result<(), HistoryError> {
-        let mut more = event.more;
-        let name = |at: u32| self.names[at as usize].as_str();
-        let pushed = match event.process {
-            Process::Nemesis => {
-                let pool = &self.builder.history.pool;
-                let value = pool.value(event.value);
-                let mut nemesis =
-                    Event::of_nemesis(event.index, event.time, event.kind, name(event.f), value);
-                nemesis.key = event.key.present().map(|key| pool.value(key));
-                if let Some(more) = more {
-                    nemesis.current = more.current.present().map(|current| pool.value(current));
-                    nemesis.node = more.node.map(|node| name(node).to_owned());
-                    (nemesis.error, nemesis.rev) = (more.error, more.rev);
-                    (nemesis.intended, nemesis.other) = (more.intended, more.other);
-                }
-                self.builder.push_nemesis(nemesis, event.spot.line)
-            }
-            Process::Client(process) => {
+    fn take(&mut self, Waiting { spot, index, event }: Waiting) -> Result<(), HistoryError> {
+        let pushed = match event {
+            Buffered::Whole(event) => self.builder.push_event(Event { index, ..*event }, spot.line),
+            Buffered::Plain {
+                time,
+                process,
+                kind,
+                f,
+                key,
+                value,
+            } => {
                 let raw = RawEvent {
-                    line: event.spot.line,
-                    index: Some(event.index),
-                    time: event.time,
+                    line: spot.line,
+                    index: Some(index),
+                    time,
                     process,
-                    kind: event.kind,
-                    f: name(event.f),
-                    key: event.key,
-                    value: event.value,
-                    error: more.as_ref().and_then(|more| more.error.as_deref()),
-                    current: more.as_ref().map_or(Word::ABSENT, |more| more.current),
-                    rev: more.as_ref().and_then(|more| more.rev),
-                    node: more.as_ref().and_then(|more| more.node).map(name),
-                    intended: more.as_ref().and_then(|more| more.intended),
+                    kind,
+                    f: &self.names[f as usize],
+                    key,
+                    value,
+                    error: None,
+                    current: Word::ABSENT,
+                    rev: None,
+                    node: None,
+                    intended: None,
                 };
-                self.builder.push(raw).map(|index| {
-                    let other = more.as_mut().map(|more| std::mem::take(&mut more.other));
-                    self.builder.keep_other(index, other.unwrap_or_default());
-                })
+                self.builder.push(raw).map(drop)
             }
         };
-        pushed.map_err(|error| at(error, event.spot))
+        pushed.map_err(|error| at(error, spot))
     }
 
     /// Finishes after the last event, and adds the buffered events in index order.
@@ -430,7 +400,7 @@ fn event<R: Read>(
     parser: &mut Parser<R>,
     opened: Spot,
     tuples: Tuples,
-    mode: &ReadMode,
+    options: &ReadOptions,
 ) -> Result<Numbered, Stop> {
     let field = |flaw: String| Stop::Flaw(opened, Flaw::Field(flaw));
     let mut process = None;
@@ -450,7 +420,7 @@ fn event<R: Read>(
                 Flaw::Field(format!("{found} is not a field name")),
             ));
         };
-        let name = Field::named(name);
+        let name: Field = name.parse().expect("any name is a field");
         if parser.peek()? == Some('}') {
             return Err(Stop::Flaw(opened, Flaw::Syntax(ODD_MAP.to_owned())));
         }
@@ -480,10 +450,10 @@ fn event<R: Read>(
             }
             Field::Current => event.current = Some(value),
             Field::Rev => event.rev = value.as_int(),
-            Field::Node => event.node = (!value.is_nil()).then(|| text(value)),
+            Field::Node => event.node = (!value.is_nil()).then(|| value.key_text()),
             Field::Intended => event.intended = natural("a time", &value).ok().map(Nanos),
             Field::Other(name) => {
-                if process.is_none() && !mode.is_legacy && is_process(&name) {
+                if process.is_none() && !options.is_legacy && is_process(&name) {
                     process = Some(value.clone());
                 }
                 event.other.insert(name, value.to_json());
@@ -494,7 +464,7 @@ fn event<R: Read>(
         Value::Nil => (Process::Client(ProcessId(0)), None),
         Value::Int(id @ 0..) => (Process::Client(ProcessId(id as u64)), None),
         name if word(&name) == Some("nemesis") => (Process::Nemesis, None),
-        name => (Process::Client(ProcessId(0)), Some(text(name))),
+        name => (Process::Client(ProcessId(0)), Some(name.key_text())),
     };
     event.process = process;
     event.kind =
@@ -516,7 +486,11 @@ fn event<R: Read>(
     if has_capitals && let Some(f) = in_lower_case(&event.f) {
         event.f = Name::from(f);
     }
-    if let Some(new) = mode.renames.get(&event.f).filter(|_| process != Process::Nemesis) {
+    if let Some(new) = options
+        .renames
+        .get(&event.f)
+        .filter(|_| process != Process::Nemesis)
+    {
         event.f = Name::from(new.to_owned());
     }
     if tuples == Tuples::Independent
@@ -536,6 +510,8 @@ fn event<R: Read>(
 }
 
 /// The fields of an event.
+#[derive(strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 enum Field {
     Process,
     Type,
@@ -549,39 +525,13 @@ enum Field {
     Rev,
     Node,
     Intended,
+    #[strum(default)]
     Other(String),
-}
-
-impl Field {
-    fn named(name: &str) -> Field {
-        match name {
-            "process" => Field::Process,
-            "type" => Field::Type,
-            "f" => Field::F,
-            "value" => Field::Value,
-            "key" => Field::Key,
-            "index" => Field::Index,
-            "time" => Field::Time,
-            "error" => Field::Error,
-            "current" => Field::Current,
-            "rev" => Field::Rev,
-            "node" => Field::Node,
-            "intended" => Field::Intended,
-            other => Field::Other(other.to_owned()),
-        }
-    }
 }
 
 /// A keyword, which some JSON writers give with its colon.
 fn word(value: &Value) -> Option<&str> {
     value.as_str().map(|word| word.strip_prefix(':').unwrap_or(word))
-}
-
-fn text(value: Value) -> String {
-    match value {
-        Value::Str(text) => text.into(),
-        other => other.json_text(),
-    }
 }
 
 fn kind(value: &Value) -> Result<EventKind, String> {

@@ -67,7 +67,7 @@ fn text(line: &[u8]) -> Cow<'_, str> {
     {
         return format!("INFO {logger_name}: {message}").into();
     }
-    std::str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Cow::Borrowed)
+    String::from_utf8_lossy(line)
 }
 
 /// Strips the colon of a keyword or the quotes of a string.
@@ -77,7 +77,7 @@ fn name(word: &str) -> &str {
 
 /// Reads a log. A line that looks like an operation is read, rejected or reported, never silently skipped.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
-    let renames = from.mode.renames.clone();
+    let renames = from.options.renames.clone();
     let mut log = Log {
         renames: &renames,
         builder: Builder::new(Header::default(), Form::JepsenLog, name.clone()),
@@ -87,7 +87,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
         in_error: false,
         last_line: 0,
     };
-    log.builder.memory_limit = from.memory_limit;
+    log.builder.memory_limit = from.options.memory();
     log.builder.irregular.allows_completions_only = true;
     let mut lines = BufReader::with_capacity(PIECE, from);
     let (mut line, mut number) = (Vec::new(), 0);

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 
+use crate::read::limits::LONGEST;
 use crate::read::source::Source;
 
 /// A block of whole lines.
@@ -10,7 +11,7 @@ pub(super) struct Block {
     pub(super) bytes: Vec<u8>,
     /// Whether the last line ends with a newline. Only the last block may lack one.
     pub(super) ended: bool,
-    /// The line that begins here is longer than [`LONGEST_LINE`]; the block then holds nothing else.
+    /// The line that begins here is longer than [`LONGEST`]; the block then holds nothing else.
     pub(super) too_long: bool,
 }
 
@@ -25,8 +26,6 @@ pub(super) struct Blocks<'a> {
 
 /// The approximate block size in bytes. A longer line makes a larger block.
 const SIZE: usize = 256 * 1024;
-/// The maximum line length in bytes, so that a corrupt or hostile file cannot exhaust memory.
-const LONGEST_LINE: usize = 64 << 20;
 
 impl<'a> Blocks<'a> {
     pub(super) fn new(source: Source<'a>) -> Blocks<'a> {
@@ -46,7 +45,7 @@ impl<'a> Blocks<'a> {
         self.left.clear();
         while !self.over {
             let before = filled;
-            let wanted = SIZE.max(before).min(LONGEST_LINE + 1 - before);
+            let wanted = SIZE.max(before).min(LONGEST as usize + 1 - before);
             room.resize(before + wanted, 0);
             let read = fill(&mut self.source, &mut room[before..])?;
             filled += read;
@@ -60,7 +59,7 @@ impl<'a> Blocks<'a> {
                     too_long: false,
                 }));
             }
-            if filled > LONGEST_LINE {
+            if filled > LONGEST as usize {
                 self.over = true;
                 return Ok(Some(Block {
                     bytes: Vec::new(),
@@ -103,7 +102,7 @@ mod tests {
             .collect();
         for tail in ["", "no end"] {
             let text = lines.concat() + tail;
-            let mut blocks = Blocks::new(Source::new(text.as_bytes()).expect("memory"));
+            let mut blocks = Blocks::new(Source::new(text.as_bytes(), &Default::default()).expect("memory"));
             let mut all = Vec::new();
             while let Some(block) = blocks.next(vec![7; 10]).expect("memory") {
                 assert_eq!(block.ended, block.bytes.ends_with(b"\n"));
@@ -116,7 +115,8 @@ mod tests {
     #[test]
     fn a_line_without_end_is_not_held() {
         let endless = io::repeat(b'x');
-        let mut blocks = Blocks::new(Source::new(endless.take(10 << 30)).expect("memory"));
+        let mut blocks =
+            Blocks::new(Source::new(endless.take(10 << 30), &Default::default()).expect("memory"));
         let block = blocks.next(Vec::new()).expect("memory").expect("a block");
         assert!(block.too_long && block.bytes.is_empty());
         assert!(blocks.next(Vec::new()).expect("memory").is_none());

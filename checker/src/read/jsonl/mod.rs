@@ -16,9 +16,9 @@ use std::sync::Mutex;
 
 use rayon::prelude::*;
 
-use super::Renames;
 use super::source::Source;
 use super::stamp::Stamp;
+use super::{Renames, malformed, unreadable};
 use crate::history::{
     Builder, Event, FORM_VERSION, Flaw, Form, Header, History, HistoryError, Nanos, OrderBy, Pool, Process,
     ProcessId, RawEvent, Value, Word,
@@ -33,7 +33,7 @@ use parsed::{Parsed, ParsedLine};
 
 /// Reads a whole history. A truncated last line, such as a killed run leaves, is skipped.
 pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
-    let (memory_limit, renames) = (source.memory_limit, source.mode.renames.clone());
+    let memory_limit = source.options.memory();
     let mut lines = JsonLines::new(source, name.clone());
     let header = lines.header()?;
     let is_foreign = header.is_none();
@@ -42,7 +42,7 @@ pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, 
     let first = lines.first_event();
     if first.as_ref().is_some_and(|event| event.time.is_none()) {
         builder.history.scale = None;
-    } else if let Clock::Fractional(unit) = lines.clock {
+    } else if let Clock::Fractional(unit) = lines.feeder.clock {
         builder.history.scale = Some(unit.counted_from(Stamp::default()));
     }
     if is_foreign {
@@ -52,11 +52,7 @@ pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, 
             _ => OrderBy::Index,
         });
     }
-    if renames.is_empty() {
-        lines.feed(&mut builder)?;
-    } else {
-        lines.feed(&mut Renaming(&mut builder, &renames))?;
-    }
+    lines.feed(&mut builder)?;
     if builder.history.other.values().any(|it| it.contains_key("rev")) {
         let note = "revisions that are not integers are ignored";
         builder.history.notes.push(note.to_owned());
@@ -121,56 +117,13 @@ impl Sink for Builder {
     }
 }
 
-/// Renames client functions before passing events to a builder.
-struct Renaming<'a>(&'a mut Builder, &'a Renames);
-
-impl Sink for Renaming<'_> {
-    fn pool(&mut self) -> &mut Pool {
-        self.0.pool()
-    }
-
-    fn next_index(&self) -> u64 {
-        self.0.next_index()
-    }
-
-    fn push(&mut self, event: RawEvent<'_>) -> Result<(), HistoryError> {
-        let f = self.1.apply(event.f);
-        self.0.push(RawEvent { f, ..event }).map(drop)
-    }
-
-    fn push_event(&mut self, mut event: Event, line: u64) -> Result<(), HistoryError> {
-        if let Some(new) = self.1.get(&event.f).filter(|_| event.process != Process::Nemesis) {
-            if let Some(flaw) =
-                misplaced_result(event.kind, new, &event.other).filter(|_| event.value.is_nil())
-            {
-                return Err(self.0.malformed(line, flaw));
-            }
-            event.f = new.to_owned().into();
-        }
-        self.0.push_event(event, line)
-    }
-
-    fn process_named(&mut self, name: &str) -> Option<ProcessId> {
-        Some(self.0.process_named(name))
-    }
-
-    fn check_memory(&self, line: u64) -> Result<(), HistoryError> {
-        self.0.check_memory(line)
-    }
-}
-
 /// Reads JSON Lines and feeds the events to a sink.
 #[derive(Debug)]
 pub(crate) struct JsonLines<'a> {
     blocks: Blocks<'a>,
-    name: Option<String>,
     /// The first block, and the offset of its first event.
     first: Option<(Block, usize)>,
-    /// The number of lines consumed.
-    line: u64,
-    clock: Clock,
-    /// Whether the file has no header, which means that another recorder wrote it.
-    is_foreign: bool,
+    feeder: Feeder,
 }
 
 /// The number of blocks per thread in a batch.
@@ -182,12 +135,15 @@ impl<'a> JsonLines<'a> {
     /// Creates a reader. `name` is used in error messages.
     pub(crate) fn new(source: Source<'a>, name: Option<String>) -> JsonLines<'a> {
         JsonLines {
-            blocks: Blocks::new(source),
-            name,
             first: None,
-            line: 0,
-            clock: Clock::NotSeen,
-            is_foreign: false,
+            feeder: Feeder {
+                name,
+                line: 0,
+                clock: Clock::NotSeen,
+                is_foreign: false,
+                renames: source.options.renames.clone(),
+            },
+            blocks: Blocks::new(source),
         }
     }
 
@@ -200,18 +156,18 @@ impl<'a> JsonLines<'a> {
                 let end = memchr::memchr(b'\n', rest).unwrap_or(rest.len());
                 let line = &rest[..end];
                 if !line.iter().all(u8::is_ascii_whitespace) {
-                    let header =
-                        header_of(line).map_err(|flaw| malformed(&self.name, self.line + 1, flaw))?;
+                    let header = header_of(line)
+                        .map_err(|flaw| malformed(self.feeder.name.as_deref(), self.feeder.line + 1, flaw))?;
                     if header.is_some() {
-                        self.line += 1;
+                        self.feeder.line += 1;
                         from = (from + end + 1).min(block.bytes.len());
                     }
-                    self.is_foreign = header.is_none();
-                    self.clock = Clock::of_first(&block.bytes[from..]);
+                    self.feeder.is_foreign = header.is_none();
+                    self.feeder.clock = Clock::of_first(&block.bytes[from..]);
                     self.first = Some((block, from));
                     return Ok(header);
                 }
-                self.line += 1;
+                self.feeder.line += 1;
                 from += end + 1;
             }
             if block.too_long {
@@ -240,30 +196,16 @@ impl<'a> JsonLines<'a> {
         let ends = !block.ended || block.too_long;
         let mut batch = vec![Parsed::from(block, from, Parsed::default())];
         if ends {
-            return self.put_all(batch, sink).map(drop);
+            return self.feeder.all(batch, sink).map(drop);
         }
         let mut rooms = Vec::new();
         while !batch.is_empty() {
-            let JsonLines {
-                blocks,
-                name,
-                line,
-                clock,
-                is_foreign,
-                ..
-            } = &mut self;
-            let mut putting = Putting {
-                name,
-                line,
-                clock,
-                is_foreign: *is_foreign,
-            };
             let (next, put) = rayon::join(
-                || next_batch(blocks, std::mem::take(&mut rooms)),
-                || putting.all(batch, sink),
+                || next_batch(&mut self.blocks, std::mem::take(&mut rooms)),
+                || self.feeder.all(batch, sink),
             );
             rooms = put?;
-            batch = next.map_err(|error| unreadable(&self.name, error))?;
+            batch = next.map_err(|error| unreadable(self.feeder.name.as_deref(), error))?;
             if sink.is_done() {
                 break;
             }
@@ -271,27 +213,10 @@ impl<'a> JsonLines<'a> {
         Ok(())
     }
 
-    fn put_all(&mut self, batch: Vec<Parsed>, sink: &mut impl Sink) -> Result<Vec<Parsed>, HistoryError> {
-        let JsonLines {
-            name,
-            line,
-            clock,
-            is_foreign,
-            ..
-        } = self;
-        Putting {
-            name,
-            line,
-            clock,
-            is_foreign: *is_foreign,
-        }
-        .all(batch, sink)
-    }
-
     fn next_block(&mut self, room: Vec<u8>) -> Result<Option<Block>, HistoryError> {
         self.blocks
             .next(room)
-            .map_err(|error| unreadable(&self.name, error))
+            .map_err(|error| unreadable(self.feeder.name.as_deref(), error))
     }
 }
 
@@ -320,22 +245,26 @@ fn next_batch(blocks: &mut Blocks<'_>, mut rooms: Vec<Parsed>) -> io::Result<Vec
     Ok(parsed.into_iter().map(|(_, parsed)| parsed).collect())
 }
 
-/// Puts lines into a sink, one after another.
-struct Putting<'l> {
-    name: &'l Option<String>,
-    line: &'l mut u64,
-    clock: &'l mut Clock,
+/// Puts parsed lines into a sink, one after another.
+#[derive(Debug)]
+struct Feeder {
+    name: Option<String>,
+    /// The number of lines consumed.
+    line: u64,
+    clock: Clock,
+    /// Whether the file has no header, which means that another recorder wrote it.
     is_foreign: bool,
+    renames: Renames,
 }
 
-impl Putting<'_> {
+impl Feeder {
     /// Feeds a batch to the sink, and returns its buffers for reuse.
     fn all(&mut self, batch: Vec<Parsed>, sink: &mut impl Sink) -> Result<Vec<Parsed>, HistoryError> {
         let mut rooms = Vec::with_capacity(batch.len());
         for mut parsed in batch {
             let mut lines = std::mem::take(&mut parsed.lines);
             for (number, parsed_line) in lines.drain(..) {
-                let line = *self.line + u64::from(number);
+                let line = self.line + u64::from(number);
                 match parsed_line {
                     ParsedLine::Plain(plain) => self.plain(&parsed, plain, line, sink)?,
                     ParsedLine::Odd(fields) => self.odd(*fields, line, sink)?,
@@ -346,10 +275,14 @@ impl Putting<'_> {
             }
             parsed.lines = lines;
             if let Some((number, flaw)) = parsed.flaw.take() {
-                return Err(malformed(self.name, *self.line + u64::from(number), flaw));
+                return Err(malformed(
+                    self.name.as_deref(),
+                    self.line + u64::from(number),
+                    flaw,
+                ));
             }
-            *self.line += parsed.count;
-            sink.check_memory(*self.line)?;
+            self.line += parsed.count;
+            sink.check_memory(self.line)?;
             rooms.push(parsed.into_room());
         }
         Ok(rooms)
@@ -377,7 +310,7 @@ impl Putting<'_> {
             time,
             process: ProcessId(plain.process),
             kind: plain.kind,
-            f: parsed.cells.name(plain.f),
+            f: self.renames.apply(parsed.cells.name(plain.f)),
             key,
             value,
             error: rest.error.map(|error| parsed.cells.name(error)),
@@ -390,22 +323,30 @@ impl Putting<'_> {
 
     fn odd(&mut self, mut fields: Fields, line: u64, sink: &mut impl Sink) -> Result<(), HistoryError> {
         let time = self.clock.stamp(fields.time, line);
-        let time = time.map_err(|flaw| malformed(self.name, line, flaw))?;
+        let time = time.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))?;
         if let Some(name) = &fields.process_name {
             fields.process = sink.process_named(name).map(Process::Client);
         }
         if self.is_foreign {
             fields.equate_whole_numbers();
         }
+        if let Some(new) = fields.f.as_ref().and_then(|f| self.renames.get(f))
+            && fields.process != Some(Process::Nemesis)
+        {
+            fields.f = Some(new.to_owned());
+        }
         let index = fields.index.unwrap_or_else(|| sink.next_index());
         let event = fields.into_event_at(index, time);
-        sink.push_event(event.map_err(|flaw| malformed(self.name, line, flaw))?, line)
+        sink.push_event(
+            event.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))?,
+            line,
+        )
     }
 
     #[inline(always)]
     fn time(&mut self, time: Option<u64>, line: u64) -> Result<Nanos, HistoryError> {
         let time = self.clock.time(time, line);
-        time.map_err(|flaw| malformed(self.name, line, flaw))
+        time.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))
     }
 }
 
@@ -512,13 +453,4 @@ impl Header {
     pub fn from_line(line: &[u8]) -> Result<Option<Header>, Flaw> {
         header_of(line)
     }
-}
-
-#[cold]
-fn malformed(name: &Option<String>, line: u64, flaw: Flaw) -> HistoryError {
-    super::malformed(name.as_deref(), line, flaw)
-}
-
-fn unreadable(name: &Option<String>, source: io::Error) -> HistoryError {
-    super::unreadable(name.as_deref(), source)
 }

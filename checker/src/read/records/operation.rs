@@ -2,8 +2,8 @@
 
 use super::roles::{Role, Row};
 use crate::history::replies::{is_missing_key_code, means_missing_key, means_no_response};
-use crate::history::{EventKind, Pool, Value, is_scan, reads, writes};
-use crate::read::{ReadMode, Renames};
+use crate::history::{EventKind, Pool, Value, is_cas, is_scan, reads, writes};
+use crate::read::{ReadOptions, Renames};
 
 /// The content of a record, without its process, key and times.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl Assumption {
 
 /// Whether the error, status or result of a register read says that the key does not exist. A result that an
 /// earlier record wrote counts as an ordinary value. An error such as "not found" counts only in a successful read.
-fn found_no_key(row: &Row, f: &str, pool: &Pool, mode: &ReadMode) -> bool {
+fn found_no_key(row: &Row, f: &str, pool: &Pool, options: &ReadOptions) -> bool {
     let says_so = |role| {
         row.get(role)
             .and_then(Value::as_str)
@@ -97,7 +97,7 @@ fn found_no_key(row: &Row, f: &str, pool: &Pool, mode: &ReadMode) -> bool {
     let is_ok = row.get(Role::Status).and_then(outcome) == Some(EventKind::Ok)
         || row.get(Role::Success).and_then(truth) == Some(true);
     let error = row.get(Role::Error).and_then(Value::as_str);
-    let is_certain = is_ok || mode.is_legacy || error.is_some_and(is_missing_key_code);
+    let is_certain = is_ok || options.is_legacy || error.is_some_and(is_missing_key_code);
     matches!(f, "read" | "get" | "r")
         && (says_so(Role::Error) && is_certain
             || says_so(Role::Status)
@@ -142,10 +142,6 @@ pub(super) fn truth(value: &Value) -> Option<bool> {
         },
         _ => None,
     }
-}
-
-fn is_cas(f: &str) -> bool {
-    matches!(f, "cas" | "compare-and-set")
 }
 
 pub(super) fn is_delete(f: &str) -> bool {
@@ -193,8 +189,13 @@ pub(super) fn error(row: &mut Row) -> Option<String> {
 
 impl Meaning {
     /// `returned` says whether the record has a return time. `pool` has the values of earlier records.
-    pub(super) fn of(row: &mut Row, returned: bool, pool: &Pool, mode: &ReadMode) -> Result<Meaning, String> {
-        let code = take_status_code(row).filter(|_| !mode.is_legacy);
+    pub(super) fn of(
+        row: &mut Row,
+        returned: bool,
+        pool: &Pool,
+        options: &ReadOptions,
+    ) -> Result<Meaning, String> {
+        let code = take_status_code(row).filter(|_| !options.is_legacy);
         let is_mismatch = |word: &Value| {
             word.as_str()
                 .is_some_and(|word| word.eq_ignore_ascii_case("mismatch"))
@@ -203,8 +204,8 @@ impl Meaning {
             .iter()
             .any(|&role| row.get(role).is_some_and(is_mismatch));
         let in_type = status_in_type(row);
-        let f = function(row, &mode.renames)?;
-        if returned && found_no_key(row, &f, pool, mode) {
+        let f = function(row, &options.renames)?;
+        if returned && found_no_key(row, &f, pool, options) {
             return Ok(Meaning {
                 f,
                 kind: EventKind::Ok,
@@ -270,7 +271,11 @@ impl Meaning {
             error.get_or_insert_with(|| "applied=false".to_owned());
         }
         let is_confirmed = is(Role::Swapped, true) || is(Role::Success, true);
-        if kind == EventKind::Ok && is_cas(&f) && is(Role::Exists, false) && !is_confirmed && !mode.is_legacy
+        if kind == EventKind::Ok
+            && is_cas(&f)
+            && is(Role::Exists, false)
+            && !is_confirmed
+            && !options.is_legacy
         {
             error.get_or_insert_with(|| "found=false".to_owned());
         }
@@ -278,7 +283,7 @@ impl Meaning {
         // that. Keep the reply `swapped=absent`, so that --mismatch-error can match it.
         let answers = [Role::Output, Role::Swapped, Role::Success];
         let is_unconfirmed = row.has(Role::Output) && answers.iter().all(|&role| row.get(role).is_none());
-        if kind == EventKind::Ok && is_cas(&f) && is_unconfirmed && !mode.is_legacy {
+        if kind == EventKind::Ok && is_cas(&f) && is_unconfirmed && !options.is_legacy {
             error.get_or_insert_with(|| "swapped=absent".to_owned());
         }
         let is_decided =
@@ -305,14 +310,14 @@ impl Meaning {
 
 /// Rewrites a put as a cas if its input has a version and its response is one of those in the MIT 6.5840 labs, such as
 /// `ErrVersion`. Returns the version that the put requires, or `None` if the row is left unchanged.
-pub(super) fn versioned_put(row: &mut Row, mode: &ReadMode) -> Option<i64> {
+pub(super) fn versioned_put(row: &mut Row, options: &ReadOptions) -> Option<i64> {
     let version = row.get(Role::Version)?.as_int().filter(|it| *it >= 0)?;
     let is_put = matches!(
-        &*function(row, &mode.renames).ok()?,
+        &*function(row, &options.renames).ok()?,
         "put" | "set" | "write" | "cas"
     );
     let is_mismatch = match row.get(Role::Error)?.as_str()? {
-        _ if !is_put || mode.is_legacy || row.has(Role::Status) || row.has(Role::From) => return None,
+        _ if !is_put || options.is_legacy || row.has(Role::Status) || row.has(Role::From) => return None,
         "ErrVersion" | "ErrNoKey" => true,
         "OK" | "ErrMaybe" | "ErrWrongLeader" | "ErrWrongGroup" => false,
         _ => return None,

@@ -3,7 +3,7 @@
 use crate::history::{Pool, Value, is_scan};
 use crate::read::names::{is_process, letters};
 use crate::read::stamp::Unit;
-use crate::read::{ReadMode, Renames};
+use crate::read::{ReadOptions, Renames};
 
 /// The meaning of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -206,7 +206,11 @@ pub(super) struct Row {
 impl Row {
     /// Builds a row from the fields of a map. If its `input` and `output` are structures, as in Porcupine, their fields
     /// are added too. `pool` holds the values of earlier records, which help to tell a structure from a stored value.
-    pub(super) fn of_map(entries: Vec<(Value, Value)>, mode: &ReadMode, pool: &Pool) -> Result<Row, String> {
+    pub(super) fn of_map(
+        entries: Vec<(Value, Value)>,
+        options: &ReadOptions,
+        pool: &Pool,
+    ) -> Result<Row, String> {
         let mut row = Row::default();
         for (name, value) in entries {
             let role = name.as_str().and_then(Role::of);
@@ -220,8 +224,8 @@ impl Row {
             row.set(role, value);
         }
         row.settle_reply();
-        if !row.separate_range(&mode.renames) {
-            let pool = (!mode.is_legacy).then_some(pool);
+        if !row.separate_range(&options.renames) {
+            let pool = (!options.is_legacy).then_some(pool);
             let is_nested = row.flatten(Role::Input, false, pool);
             row.flatten(Role::Output, is_nested, pool);
         } else if row

@@ -17,7 +17,7 @@ use crate::history::{
 };
 use crate::read::ignored::Ignored;
 use crate::read::stamp::{Stamp, Unit};
-use crate::read::{ReadMode, Source};
+use crate::read::{ReadOptions, Source};
 
 /// The booleans that Go's `omitempty` leaves out when they are false.
 const FLAGS: [Role; 4] = [Role::Exists, Role::Success, Role::Swapped, Role::Applied];
@@ -36,7 +36,7 @@ pub(super) struct Timeline {
     has_times: Option<bool>,
     /// The time unit given by the names of the time columns, as in `call_ms`.
     unit: Option<Unit>,
-    mode: ReadMode,
+    options: ReadOptions,
     /// For each function and each flag in [`FLAGS`], whether the flag is true in every record that has it, among those
     /// passed to [`Self::preview`].
     always_true: BTreeMap<(String, Role), bool>,
@@ -71,7 +71,7 @@ enum Actor {
 impl Timeline {
     pub(super) fn new(name: Option<String>, source: &Source<'_>) -> Timeline {
         let mut builder = Builder::new(Header::default(), Form::Ordeal, name);
-        builder.memory_limit = source.memory_limit;
+        builder.memory_limit = source.options.memory();
         Timeline {
             builder,
             entries: Vec::new(),
@@ -80,7 +80,7 @@ impl Timeline {
             has_return: false,
             has_times: None,
             unit: None,
-            mode: source.mode.clone(),
+            options: source.options.clone(),
             always_true: BTreeMap::new(),
             ignored: Ignored::default(),
             assumptions: BTreeMap::new(),
@@ -103,8 +103,8 @@ impl Timeline {
     /// Updates `always_true` with the [`FLAGS`] of one record. It is called for the first records of a file before any
     /// record is added, so that a flag that is omitted early can be recognized as false.
     pub(super) fn preview(&mut self, entries: Vec<(Value, Value)>) {
-        let row = Row::of_map(entries, &self.mode, &self.builder.history.pool).unwrap_or_default();
-        let f = function(&row, &self.mode.renames).unwrap_or_default();
+        let row = Row::of_map(entries, &self.options, &self.builder.history.pool).unwrap_or_default();
+        let f = function(&row, &self.options.renames).unwrap_or_default();
         for flag in FLAGS {
             if let Some(is_true) = row.get(flag).and_then(truth) {
                 *self.always_true.entry((f.clone(), flag)).or_insert(true) &= is_true;
@@ -114,15 +114,15 @@ impl Timeline {
 
     /// Adds a JSON object or an EDN map with call and return times.
     pub(super) fn add_map(&mut self, entries: Vec<(Value, Value)>, line: u64) -> Result<(), HistoryError> {
-        let row = Row::of_map(entries, &self.mode, &self.builder.history.pool);
+        let row = Row::of_map(entries, &self.options, &self.builder.history.pool);
         let mut row = row.map_err(|problem| self.refusal(line, problem))?;
-        let f = function(&row, &self.mode.renames).unwrap_or_default();
+        let f = function(&row, &self.options.renames).unwrap_or_default();
         let has_result = reads(&f) && !row.get(Role::Output).or(row.get(Role::Value)).is_none_or(is_zero);
         let stated = row.get(Role::Outcome).or(row.get(Role::Status)).and_then(outcome);
         let is_settled = has_result || matches!(stated, Some(EventKind::Fail | EventKind::Info));
         for flag in FLAGS {
             let is_omitted = !row.has(flag) && self.always_true.get(&(f.clone(), flag)) == Some(&true);
-            if !is_omitted || is_settled || self.mode.is_legacy {
+            if !is_omitted || is_settled || self.options.is_legacy {
                 continue;
             }
             if writes(&f) && !row.has(Role::Output) {
@@ -154,12 +154,12 @@ impl Timeline {
     pub(super) fn add_operation(&mut self, mut row: Row, line: u64) -> Result<(), HistoryError> {
         let (call, returned) = interval(&row).map_err(|problem| self.refusal(line, problem))?;
         self.has_return |= returned.is_some() || row.get(Role::Status).or(row.get(Role::Outcome)).is_some();
-        let version = versioned_put(&mut row, &self.mode);
+        let version = versioned_put(&mut row, &self.options);
         let meaning = Meaning::of(
             &mut row,
             returned.is_some(),
             &self.builder.history.pool,
-            &self.mode,
+            &self.options,
         )
         .map_err(|problem| self.refusal(line, problem))?;
         (self.is_paired, self.has_times) = (true, Some(true));
@@ -207,7 +207,7 @@ impl Timeline {
         if outcomes.iter().any(|&role| row.get(role).is_some()) {
             return Err("the outcome of an event belongs in its type: ok, fail or info".to_owned());
         }
-        let f = function(row, &self.mode.renames)?;
+        let f = function(row, &self.options.renames)?;
         let result = result(row, &f).filter(|_| kind != EventKind::Invoke);
         let value = match reads(&f) || f == "txn" {
             true => row.take_first(&[Role::Output, Role::Value, Role::Input]),
@@ -246,10 +246,6 @@ impl Timeline {
         let node = row.get(Role::Node).map(|node| self.text(&node.to_string()));
         let f = self.text(f);
         let pool = &mut self.builder.history.pool;
-        let key = row
-            .take(Role::Key)
-            .filter(|key| !key.is_nil())
-            .map(|key| pool.add(key));
         Entry {
             time: Stamp::default(),
             index: None,
@@ -257,7 +253,7 @@ impl Timeline {
             actor,
             kind,
             f,
-            key: key.map_or(Word::ABSENT, |key| pool.settled(key)),
+            key: pool.add_key(row.take(Role::Key).filter(|key| !key.is_nil())),
             value: pool.add(value),
             error: None,
             current: row
@@ -323,7 +319,7 @@ impl Timeline {
         let Some(first) = self.entries.first() else {
             return Err(self.refusal(1, "the table has no rows"));
         };
-        if self.is_paired && !self.has_return && !self.mode.is_part {
+        if self.is_paired && !self.has_return && !self.options.is_part {
             let problem =
                 "no operation has a return time beside its call time; name it \"return\" or \"end\"";
             return Err(self.refusal(first.line, problem));

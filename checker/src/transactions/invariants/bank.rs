@@ -25,11 +25,7 @@ const LAST: usize = 3;
 ///
 /// # Errors
 /// [`HistoryError::Malformed`] if an operation is neither a read nor a transfer.
-pub fn bank(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
-    check_within(history, options, &mut options.budget())
-}
-
-pub(in crate::transactions) fn check_within(
+pub(in crate::transactions) fn check(
     history: &History,
     options: &TransactionOptions,
     budget: &mut WorkBudget,
@@ -280,7 +276,7 @@ impl Untouched {
     }
 }
 
-/// Rejects the same malformed histories as [`bank`].
+/// Rejects the same malformed histories as [`check`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     refuse_accounts_beyond_vector(history)?;
     history

@@ -30,14 +30,7 @@ struct Read {
 ///
 /// # Errors
 /// [`HistoryError::Malformed`] if an operation has neither form, or a key is written twice.
-pub fn long_fork(
-    history: &History,
-    options: &TransactionOptions,
-) -> Result<TransactionAnalysis, HistoryError> {
-    check_within(history, options, &mut options.budget())
-}
-
-pub(in crate::transactions) fn check_within(
+pub(in crate::transactions) fn check(
     history: &History,
     options: &TransactionOptions,
     budget: &mut WorkBudget,
@@ -71,7 +64,7 @@ pub(in crate::transactions) fn check_within(
     Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
-/// Rejects the same malformed histories as [`long_fork`].
+/// Rejects the same malformed histories as [`check`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     let budget = &mut WorkBudget::new(Bounds::default());
     let written = writes(history, budget)?;

@@ -35,14 +35,7 @@ const STORE_WIDE: &str =
 ///
 /// # Errors
 /// [`HistoryError::Malformed`] if an operation is neither `inc` nor `read`, or a read without a key returned no map.
-pub fn monotonic(
-    history: &History,
-    options: &TransactionOptions,
-) -> Result<TransactionAnalysis, HistoryError> {
-    check_within(history, options, &mut options.budget())
-}
-
-pub(in crate::transactions) fn check_within(
+pub(in crate::transactions) fn check(
     history: &History,
     options: &TransactionOptions,
     budget: &mut WorkBudget,
@@ -86,7 +79,7 @@ pub(in crate::transactions) fn check_within(
     Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
-/// Rejects the same malformed histories as [`monotonic`].
+/// Rejects the same malformed histories as [`check`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     Numbers::of(history, &mut WorkBudget::new(Bounds::default())).map(|_| ())
 }

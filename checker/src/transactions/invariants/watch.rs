@@ -55,11 +55,7 @@ const FIRST: i64 = i64::MIN + 1;
 /// # Errors
 /// [`HistoryError::Malformed`] if an operation has another function, a cas compares revisions, or a value is
 /// written to a key twice.
-pub fn watch(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
-    check_within(history, options, &mut options.budget())
-}
-
-pub(in crate::transactions) fn check_within(
+pub(in crate::transactions) fn check(
     history: &History,
     options: &TransactionOptions,
     budget: &mut WorkBudget,
@@ -100,7 +96,7 @@ pub(in crate::transactions) fn check_within(
     Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
-/// Rejects the same malformed histories as [`watch`].
+/// Rejects the same malformed histories as [`check`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     let mut budget = WorkBudget::new(Bounds::default());
     writes(history, &mut budget)?;

@@ -15,8 +15,8 @@ use crate::history::{History, Outcome, Value};
 use crate::model::CheckError;
 use crate::model::scan::{CIRCULAR_FLOW, Gaps, OrderKind, ScanHistory, as_registers};
 use crate::verdict::{
-    Analysis, Asked, ConsistencyModel, CoreOperation, Evidence, Limit, Linearization, ModelName,
-    TransactionOptions, Verdict, Witness,
+    Analysis, ConsistencyModel, CoreOperation, Evidence, Limit, Linearization, ModelName, TransactionOptions,
+    Verdict, Witness, partial_check,
 };
 use search::{Unordered, orders};
 
@@ -64,15 +64,16 @@ pub(crate) fn check(history: &History, options: &TransactionOptions) -> Result<A
     let why = options
         .ran_out(history, &budget)
         .unwrap_or_else(|| too_hard.to_owned());
+    let verdict = verdict.unwrap_or(Verdict::Unknown(Limit::GivenUp { why }));
+    let note = match &verdict {
+        Verdict::Linearizable(witness) => partial_check("scan", models, !witness.orders.is_empty()),
+        _ => None,
+    };
     Ok(Analysis {
-        question: Asked::Transactions,
         consistency_models: models.clone(),
+        notes: Vec::from_iter(note),
         elapsed: budget.elapsed(),
-        ..Analysis::new(
-            verdict.unwrap_or(Verdict::Unknown(Limit::GivenUp { why })),
-            ModelName::Scan.as_str(),
-            history.len(),
-        )
+        ..Analysis::of_invariants(history, ModelName::Scan, verdict)
     })
 }
 
@@ -84,7 +85,7 @@ fn by_dependencies(
 ) -> Result<Verdict, CheckError> {
     let (registers, mut options) = as_registers(history, options)?;
     options.time_limit = options.time_limit.map(|all| all.saturating_sub(budget.elapsed()));
-    let mut verdict = super::rw_register(&registers, &options)?
+    let mut verdict = super::check(&registers, ModelName::RwRegister, &options)?
         .into_analysis(history, Value::Nil)
         .verdict;
     if let Verdict::Illegal(found) = &mut verdict {

@@ -31,7 +31,7 @@ use crate::explain::{describe_operation, reported};
 use crate::history::{Elements, History, OpId, Operation};
 use crate::model::{CheckError, as_transactions, choose_init, model_of, registers};
 use crate::verdict::{
-    Analysis, AnomalyKind, CheckOptions, Counterexample, Criteria, Limit, Linearization, ModelName, Verdict,
+    Analysis, AnomalyKind, CheckOptions, Counterexample, Limit, Linearization, ModelName, Verdict,
     Visibility, Witness,
 };
 pub(super) use accesses::Accesses;
@@ -103,7 +103,7 @@ pub fn check_visibility(
     let model = model_of(history, options)?;
     let (steps, _, mut settings) = as_transactions(history, options, model)?;
     settings.consistency_models = rules.iter().map(|rule| rule.base()).collect();
-    let (criteria, init) = (Criteria::of(&settings), settings.registers.init_of(history));
+    let init = settings.registers.init_of(history);
     let form = if model == ModelName::ListAppend {
         Form::ListAppend
     } else {
@@ -116,14 +116,14 @@ pub fn check_visibility(
         let may_diverge = rules.iter().all(|rule| rule.is_per_key());
         let accesses = Accesses::of(&transactions, &prefilled, model.is_register(), may_diverge);
         if form == Form::ListAppend {
-            Lists::of(&transactions, criteria.own_appends(), &mut findings, &mut budget);
+            Lists::of(&transactions, settings.own_appends(), &mut findings, &mut budget);
             if may_diverge {
                 findings.remove(AnomalyKind::IncompatibleOrder);
             }
         } else {
             transactions.refuse_writes_of(&init)?;
             if accesses.has_irregular_read {
-                Registers::of(&transactions, &prefilled, criteria, &mut findings, &mut budget);
+                Registers::of(&transactions, &prefilled, &settings, &mut findings, &mut budget);
             }
         }
         notes = prefilled.notes();
@@ -131,7 +131,7 @@ pub fn check_visibility(
             findings
                 .kinds()
                 .into_iter()
-                .filter(|&kind| criteria.forbids(kind)),
+                .filter(|&kind| settings.forbids(kind)),
         );
         may_merge = forbidden == [AnomalyKind::IncompatibleOrder] && !has_swapped_appends(&transactions);
         if budget.stopped().is_none() && forbidden.is_empty() {
@@ -150,6 +150,7 @@ pub fn check_visibility(
     let mut analysis = TransactionAnalysis::new(frame, findings, |id| describe(history.operation(id)))
         .into_analysis(history, init.clone());
     analysis.consistency_models.clear();
+    analysis.notes.clear();
     analysis.init_guessed = choose_init(history, options, model).guessed;
     if may_merge && let Verdict::Illegal(found) = &analysis.verdict {
         let why = format!(

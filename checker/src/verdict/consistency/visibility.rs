@@ -1,6 +1,6 @@
 //! The consistency models that say which writes a read must see.
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::ConsistencyModel;
 use crate::verdict::{Anomaly, AnomalyKind, Evidence};
@@ -13,15 +13,20 @@ use crate::verdict::{Anomaly, AnomalyKind, Evidence};
 ///
 /// Read your writes and monotonic reads need no common order: each session may order the writes of a key in its own way,
 /// as long as it keeps the order of each writer (Terry et al. 1994; both follow from PRAM).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
+#[serde(into = "&str")]
 pub enum Visibility {
     /// Those that the reader has read from so far.
+    #[strum(to_string = "monotonic-atomic-view")]
     MonotonicAtomic,
     /// Those that the reader reads from.
     ReadAtomic,
     /// Those that it reads from, directly or through others.
+    #[strum(to_string = "causal-cerone")]
     Transitive,
     /// Those that it reads from, and the earlier ones of its session.
+    #[strum(to_string = "strong-session-read-atomic")]
     SessionReadAtomic,
     /// Those that precede it through any chain of reads and sessions.
     Causal,
@@ -54,17 +59,7 @@ impl Visibility {
 
     /// The name of its consistency model.
     pub fn as_str(self) -> &'static str {
-        match self {
-            V::MonotonicAtomic => "monotonic-atomic-view",
-            V::ReadAtomic => "read-atomic",
-            V::Transitive => "causal-cerone",
-            V::SessionReadAtomic => "strong-session-read-atomic",
-            V::Causal => "causal",
-            V::ReadYourWrites => "read-your-writes",
-            V::MonotonicReads => "monotonic-reads",
-            V::MonotonicWrites => "monotonic-writes",
-            V::WritesFollowReads => "writes-follow-reads",
-        }
+        self.into()
     }
 
     /// The rule that defines the consistency model of this name.
@@ -150,11 +145,5 @@ impl Visibility {
         };
         // Under every order of the versions, a violation closes a G-single or a G1c cycle.
         model.implies(weakest) || model.implies(ConsistencyModel::ConsistentView)
-    }
-}
-
-impl Serialize for Visibility {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
     }
 }

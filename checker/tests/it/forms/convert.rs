@@ -138,6 +138,7 @@ fn keys_go_into_values_and_come_out_again() {
         let (_, bare) = written.split_once('\n').expect("a header and more");
         let read_options = ReadOptions {
             tuples: Tuples::Independent,
+            ..ReadOptions::default()
         };
         let again = History::read(bare.as_bytes(), None, &read_options).expect("a history");
         assert_eq!(gist(&again), gist(&history), "seed {}", simulation.seed);
@@ -228,7 +229,7 @@ fn whole_numbers_keep_all_their_digits() {
         // The results must still verify after a round trip through JSON.
         let analysis = checker::check(&history, &options).expect("judged");
         let results = serde_json::to_string(&analysis).expect("results");
-        let proven = checker::verify(&results, &history, &options);
+        let proven = checker::verify(&results, &history, &options, checker::Required::Any);
         assert!(proven.is_ok(), "{proven:?}");
         // Without an initial value in the header, `--init` supplies it.
         let folder = tempfile::tempdir().expect("a folder");

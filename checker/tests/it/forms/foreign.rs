@@ -125,7 +125,6 @@ fn every_format_gives_the_same_verdict_however_it_was_saved() {
                 format!("\n \n{}", text.replace('\n', "\n\n")).into(),
                 utf16(&marked, u16::to_le_bytes),
                 utf16(&marked, u16::to_be_bytes),
-                utf16(&text, u16::to_le_bytes),
                 marked.into(),
             ] {
                 let shown = saved.escape_ascii();
@@ -139,21 +138,22 @@ fn every_format_gives_the_same_verdict_however_it_was_saved() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn an_unreadable_encoding_is_refused_with_the_readable_ones() {
     let tar = [&b"h"[..], &[0; 256], b"ustar\x0000"].concat();
-    for (bytes, name) in [
-        (&b"\xfd7zXZ\0\0"[..], "xz"),
-        (b"BZh91AY&SY", "bzip2"),
-        (b"PK\x03\x04", "zip"),
-        (b"\x04\x22\x4d\x18", "lz4"),
-        (b"\xff\xfe\0\0{\0\0\0", "UTF-32"),
-        (b"\xff\xfe{\0\0\xd8", "UTF-16"),
-        (b"JEPSEN\0\0\0\x01", "history.edn"),
-        (b"{:process 0 :type :ok :f :write :value \"\xe9\"}", "UTF-8"),
-        (&tar, "tar"),
+    let unmarked = utf16("{:process 0 :type :ok :f :write :value 1}", u16::to_le_bytes);
+    for bytes in [
+        &b"\xfd7zXZ\0\0"[..],
+        b"BZh91AY&SY",
+        b"PK\x03\x04",
+        b"\x04\x22\x4d\x18",
+        b"\xff\xfe\0\0{\0\0\0",
+        b"JEPSEN\0\0\0\x01",
+        b"{:process 0 :type :ok :f :write :value \"\xe9\"}",
+        &unmarked,
+        &tar,
     ] {
         let message = refusal(bytes);
-        assert!(message.contains(name), "{name}: {message}");
+        assert!(message.contains("UTF-8"), "{message}");
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker::generate::seeds;
 use checker::history::History;
-use checker::internal::declare;
 use checker::{CheckOptions, ModelName, Proof, check, verify};
 use serde_json::{Value as Json, json};
 
@@ -156,7 +155,7 @@ fn formats(events: &[Json]) -> Vec<(&'static str, String)> {
 
 fn verdict(history: &History, options: &CheckOptions, context: &str) -> Json {
     let results = json!(check(history, options).unwrap_or_else(|error| panic!("{error}\n{context}")));
-    let proof = verify(&results.to_string(), history, options).expect(context);
+    let proof = verify(&results.to_string(), history, options, checker::Required::Any).expect(context);
     assert!(!matches!(proof, Proof::Wrong(_)), "{proof:?}\n{context}");
     results["valid"].clone()
 }
@@ -178,7 +177,7 @@ fn every_model_has_one_verdict_in_every_format() {
                 let (mut history, context) =
                     (read(&text), format!("seed {seed}, {header}, {format}\n{text}"));
                 for (field, value) in header.as_object().expect("an object") {
-                    declare(&mut history, field, value.clone());
+                    history.declare(field, value.clone());
                 }
                 let options = CheckOptions {
                     model: Some(*model),

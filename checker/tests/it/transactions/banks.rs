@@ -1,7 +1,7 @@
 //! Correct banks, and banks that lose transfers or return stale balances while their totals stay correct.
 
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
-use checker::transactions::{AnomalyKind, ConsistencyModel, TransactionOptions, bank};
+use checker::transactions::{AnomalyKind, ConsistencyModel, TransactionOptions};
 use checker::{CheckOptions, Validity, check, minimize};
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
@@ -123,7 +123,8 @@ fn what_a_bank_can_show_is_never_denied_and_what_it_lost_is_found() {
     let mut found = [0, 0];
     for seed in seed..seed + cases {
         let good = run(seed, Bug::None, 400);
-        let analysis = bank(&good, &options()).expect("a bank");
+        let analysis =
+            checker::transactions::check(&good, checker::ModelName::Bank, &options()).expect("a bank");
         assert_eq!(
             analysis.valid,
             Validity::True,
@@ -133,7 +134,8 @@ fn what_a_bank_can_show_is_never_denied_and_what_it_lost_is_found() {
         proof::proven(&good, "bank", &options(), &analysis, true);
         for (place, bug) in [Bug::Lost(10), Bug::Old(10)].into_iter().enumerate() {
             let bad = run(seed, bug, 400);
-            let analysis = bank(&bad, &options()).expect("a bank");
+            let analysis =
+                checker::transactions::check(&bad, checker::ModelName::Bank, &options()).expect("a bank");
             proof::proven(&bad, "bank", &options(), &analysis, true);
             if analysis.valid == Validity::False {
                 assert_eq!(
@@ -163,7 +165,8 @@ fn a_lost_transfer_is_shown_with_what_explains_it() {
         (None, "transfer", value, json!(null))
     };
     let history = history_of(&[read(10), transfer(2), read(8), transfer(5), read(8)]);
-    let analysis = bank(&history, &options()).expect("a bank");
+    let analysis =
+        checker::transactions::check(&history, checker::ModelName::Bank, &options()).expect("a bank");
     let sentence = analysis.sentence.as_deref().unwrap_or_default();
     assert_eq!(
         sentence,
@@ -178,7 +181,12 @@ fn a_lost_transfer_is_shown_with_what_explains_it() {
     // Only real time shows that the read is stale.
     let mut weaker = options();
     weaker.consistency_models = vec![ConsistencyModel::Serializable];
-    assert_eq!(bank(&history, &weaker).expect("a bank").valid, Validity::True);
+    assert_eq!(
+        checker::transactions::check(&history, checker::ModelName::Bank, &weaker)
+            .expect("a bank")
+            .valid,
+        Validity::True
+    );
 
     let asked = CheckOptions::default();
     let whole = check(&history, &asked).expect("judged");
@@ -226,7 +234,8 @@ fn verdicts(lines: &[Line]) -> [Validity; 2] {
     .map(|model| {
         let mut options = options();
         options.consistency_models = vec![model];
-        let analysis = bank(&history, &options).expect("a bank");
+        let analysis =
+            checker::transactions::check(&history, checker::ModelName::Bank, &options).expect("a bank");
         proof::proven(&history, "bank", &options, &analysis, true);
         analysis.valid
     })
@@ -250,7 +259,8 @@ fn no_account_begins_with_less_than_nothing() {
         let history = history_of(&[paid.clone(), read(zero)]);
         let mut options = options();
         options.bank.allow_negative_balances = overdrawn;
-        let analysis = bank(&history, &options).expect("a bank");
+        let analysis =
+            checker::transactions::check(&history, checker::ModelName::Bank, &options).expect("a bank");
         assert_eq!(analysis.valid, valid, "{zero}, overdrawn: {overdrawn}");
         proof::proven(&history, "bank", &options, &analysis, true);
     }

@@ -8,9 +8,17 @@ fn analyze(model: &str, history: &History) -> Option<Result<TransactionAnalysis,
     let options = TransactionOptions::default();
     match model {
         "list-append" => Some(transactions::list_append(history, &options)),
-        "rw-register" => Some(transactions::rw_register(history, &options)),
-        "long-fork" => Some(transactions::long_fork(history, &options)),
-        "bank" => Some(transactions::bank(history, &options)),
+        "rw-register" => Some(transactions::check(
+            history,
+            checker::ModelName::RwRegister,
+            &options,
+        )),
+        "long-fork" => Some(transactions::check(
+            history,
+            checker::ModelName::LongFork,
+            &options,
+        )),
+        "bank" => Some(transactions::check(history, checker::ModelName::Bank, &options)),
         _ => None,
     }
 }

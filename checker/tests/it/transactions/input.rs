@@ -2,9 +2,7 @@
 
 use checker::ReadOptions;
 use checker::history::{Event, EventKind, Header, History, HistoryError, Nanos, Process, ProcessId, Value};
-use checker::transactions::{
-    ConsistencyModel, TransactionOptions, bank, list_append, long_fork, rw_register,
-};
+use checker::transactions::{ConsistencyModel, TransactionOptions, list_append};
 use checker::{CheckOptions, ModelName, Verdict, check, model_of};
 
 fn one(f: &'static str, asked: &str, output: &str) -> History {
@@ -46,7 +44,8 @@ fn what_is_no_transaction_is_refused() {
         lists(r#"[["append", 1, 2], ["append", 1, 2]]"#),
         &["second time", "write unique values"],
     );
-    let registers = |text: &str| rw_register(&one("txn", text, text), &options);
+    let registers =
+        |text: &str| checker::transactions::check(&one("txn", text, text), ModelName::RwRegister, &options);
     refused(
         registers(r#"[["append", 1, 2]]"#),
         &["unknown function", "rw-register"],
@@ -54,16 +53,24 @@ fn what_is_no_transaction_is_refused() {
     let mut zero = TransactionOptions::default();
     zero.registers.init = Some(Value::Int(0));
     let text = r#"[["w", 1, 0]]"#;
-    refused(rw_register(&one("txn", text, text), &zero), &["initial value"]);
-    let forks = |text: &str| long_fork(&one("read", text, text), &options);
+    refused(
+        checker::transactions::check(&one("txn", text, text), ModelName::RwRegister, &zero),
+        &["initial value"],
+    );
+    let forks =
+        |text: &str| checker::transactions::check(&one("read", text, text), ModelName::LongFork, &options);
     refused(forks(r#"[["r", 1, 1], ["w", 2, 2]]"#), &["either reads"]);
     refused(forks(r#"[["r", 1, 1], ["r", 1, 2]]"#), &["either reads"]);
     refused(
-        bank(&one("withdraw", "1", "1"), &options),
+        checker::transactions::check(&one("withdraw", "1", "1"), ModelName::Bank, &options),
         &["unknown function", "bank"],
     );
     refused(
-        bank(&one("read", "null", r#"{"0": "much"}"#), &options),
+        checker::transactions::check(
+            &one("read", "null", r#"{"0": "much"}"#),
+            ModelName::Bank,
+            &options,
+        ),
         &["numeric balances"],
     );
 }
@@ -205,7 +212,7 @@ fn accounts_must_add_up() {
             model_of(&history, &CheckOptions::default()).ok(),
             Some(ModelName::Bank)
         );
-        let analysis = bank(&history, options).unwrap();
+        let analysis = checker::transactions::check(&history, ModelName::Bank, options).unwrap();
         analysis.anomaly_types.iter().map(ToString::to_string).collect()
     };
     let plain = TransactionOptions::default();
@@ -248,7 +255,7 @@ fn groups_are_compared_within_themselves() {
             .map(|((process, kind, value), at)| Event::new(at, Nanos(at), process, kind, "read", value))
             .collect();
         let history = History::from_events(Header::default(), events).unwrap();
-        long_fork(&history, &TransactionOptions::default())
+        checker::transactions::check(&history, ModelName::LongFork, &TransactionOptions::default())
             .unwrap()
             .anomalies
             .len()

@@ -2,7 +2,7 @@
 
 use checker::Validity;
 use checker::history::History;
-use checker::transactions::{ConsistencyModel, Evidence, TransactionOptions, monotonic};
+use checker::transactions::{ConsistencyModel, Evidence, TransactionOptions};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
@@ -181,7 +181,8 @@ fn numbers_are_illegal_if_no_order_explains_them() {
                 consistency_models: vec![model],
                 ..TransactionOptions::default()
             };
-            let analysis = monotonic(&history, &options).expect("numbers");
+            let analysis = checker::transactions::check(&history, checker::ModelName::Monotonic, &options)
+                .expect("numbers");
             let expected = if legal { Validity::True } else { Validity::False };
             assert_eq!(
                 analysis.valid, expected,
@@ -222,7 +223,8 @@ fn processes_that_turn_around_within_one_instant_keep_their_order() {
 "#;
     let history = History::read(text, None, &Default::default()).expect("a history");
     let options = TransactionOptions::default();
-    let analysis = monotonic(&history, &options).expect("numbers");
+    let analysis =
+        checker::transactions::check(&history, checker::ModelName::Monotonic, &options).expect("numbers");
     let results = json!(analysis).to_string();
     assert!(
         results.contains("no-serial-order-process") && results.contains("process 0 did T0 and then T2"),
@@ -240,7 +242,11 @@ fn a_cycle_is_explained_step_by_step_and_neither_verdict_can_be_forged() {
         streams::history("monotonic", &script)
     };
     let (legal, illegal, options) = (with_revision(9), with_revision(7), TransactionOptions::default());
-    let [yes, no] = [&legal, &illegal].map(|history| json!(monotonic(history, &options).expect("numbers")));
+    let [yes, no] = [&legal, &illegal].map(|history| {
+        json!(
+            checker::transactions::check(history, checker::ModelName::Monotonic, &options).expect("numbers")
+        )
+    });
     let steps = "T3 took effect at revision 7 and T4 at 8; T4 had completed when T5 began; T5 saw key a at 0 and \
          T3 set key a to 1";
     assert!(no.to_string().contains(steps), "{no}");

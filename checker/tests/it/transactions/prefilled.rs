@@ -2,7 +2,7 @@
 
 use checker::Validity;
 use checker::history::{History, Value};
-use checker::transactions::{ConsistencyModel, TransactionOptions, Unwritten, Workload, rw_register};
+use checker::transactions::{ConsistencyModel, TransactionOptions, Unwritten, Workload};
 
 use super::random::{random_history, rewritten};
 use super::{proof, setting};
@@ -43,11 +43,13 @@ fn a_prefilled_value_is_checked_like_the_initial_one() {
             let mut options = outside();
             options.consistency_models = vec![model];
             options.registers.linearizable_keys = linearizable_keys;
-            let analysis = rw_register(&history, &options).unwrap();
+            let analysis =
+                checker::transactions::check(&history, checker::ModelName::RwRegister, &options).unwrap();
             if analysis.valid != Validity::Unknown {
                 proof::proven(&history, "rw-register", &options, &analysis, false);
             }
-            let expected = rw_register(&original, &options).unwrap();
+            let expected =
+                checker::transactions::check(&original, checker::ModelName::RwRegister, &options).unwrap();
             // Skip the case if the original history itself reads a value that was never written.
             if !expected.notes.is_empty() {
                 continue;

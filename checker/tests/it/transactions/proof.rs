@@ -23,7 +23,7 @@ pub(crate) fn proof(results: &Json, history: &History, model: &str, options: &Tr
         transactions: options.clone(),
         ..CheckOptions::default()
     };
-    verify(&results.to_string(), history, &options).unwrap()
+    verify(&results.to_string(), history, &options, checker::Required::Any).unwrap()
 }
 
 /// Asserts that an invalid verdict is proven, and a valid one too if it should have a witness.
@@ -39,7 +39,11 @@ pub(crate) fn proven(
     match proof {
         Proof::Holds { .. } => {}
         Proof::Undecided(_) if analysis.valid == Validity::True && !ordered => {}
-        Proof::Undecided(_) if analysis.warning().is_some() => {}
+        Proof::Undecided(_)
+            if analysis
+                .unknown
+                .as_ref()
+                .is_some_and(|why| why.starts_with("no operation succeeded")) => {}
         _ => panic!("{proof:?}\n{results}"),
     }
 }
@@ -71,7 +75,7 @@ fn every_scenario_is_proven() {
             ..CheckOptions::default()
         };
         let kept = serde_json::to_string(&check(&history, &options).unwrap()).unwrap();
-        let proof = verify(&kept, &history, &options).unwrap();
+        let proof = verify(&kept, &history, &options, checker::Required::Any).unwrap();
         assert!(
             !expected || matches!(proof, Proof::Holds { .. }),
             "{name}: {proof:?}\n{kept}"

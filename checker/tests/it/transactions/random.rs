@@ -4,7 +4,7 @@ use checker::Validity;
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use checker::transactions::{
     AnomalyKind, ConsistencyModel, Evidence, Store, TransactionAnalysis, TransactionOptions,
-    TransactionSimulation, Workload, list_append, rw_register,
+    TransactionSimulation, Workload, list_append,
 };
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -118,7 +118,9 @@ fn with_another_read(value: Value, rng: &mut ChaCha8Rng) -> Value {
 fn analysis_of(history: &History, workload: Workload, model: ConsistencyModel) -> TransactionAnalysis {
     match workload {
         Workload::ListAppend => list_append(history, &options(model)),
-        Workload::RwRegister => rw_register(history, &options(model)),
+        Workload::RwRegister => {
+            checker::transactions::check(history, checker::ModelName::RwRegister, &options(model))
+        }
     }
     .unwrap()
 }
@@ -273,8 +275,9 @@ fn unread_appends_are_illegal_exactly_if_they_must_have_overlapped() {
         proof::proven(&history, "list-append", &options(model), &analysis, true);
         by_search += u64::from(
             analysis
-                .anomaly(AnomalyKind::NoSnapshotOrder(Evidence::Data))
-                .is_some(),
+                .anomalies
+                .iter()
+                .any(|it| it.kind == AnomalyKind::NoSnapshotOrder(Evidence::Data)),
         );
     }
     println!("{by_search} of {cases} show no forbidden cycle");
@@ -311,7 +314,12 @@ fn appends_that_wait_for_their_commit_are_read_committed() {
             Workload::ListAppend,
             ConsistencyModel::SnapshotIsolation,
         );
-        moved += u64::from(strict.anomaly(AnomalyKind::IncompatibleOrder).is_some());
+        moved += u64::from(
+            strict
+                .anomalies
+                .iter()
+                .any(|it| it.kind == AnomalyKind::IncompatibleOrder),
+        );
     }
     assert!(
         moved > crate::scaled(100),

@@ -235,7 +235,13 @@ fn options(model: &str) -> CheckOptions {
 /// The results of a check, whose proof must hold.
 fn proven(history: &History, model: &str, context: &str) -> Json {
     let results = json!(check(history, &options(model)).expect("well-formed"));
-    let proof = verify(&results.to_string(), history, &options(model)).expect("results");
+    let proof = verify(
+        &results.to_string(),
+        history,
+        &options(model),
+        checker::Required::Any,
+    )
+    .expect("results");
     assert!(
         matches!(proof, Proof::Holds { .. }),
         "{context}: {proof:?} for {results}"
@@ -364,7 +370,13 @@ fn cycle_through_deletes_is_named_and_needs_all_of_its_operations() {
     let named = found["operations"].as_array_mut().expect("a list");
     assert_eq!(named.len(), 2, "{named:?}");
     named.pop();
-    let proof = verify(&results.to_string(), &history, &options("read-committed")).expect("results");
+    let proof = verify(
+        &results.to_string(),
+        &history,
+        &options("read-committed"),
+        checker::Required::Any,
+    )
+    .expect("results");
     assert!(!matches!(proof, Proof::Holds { .. }), "{proof:?}");
 }
 
@@ -550,7 +562,13 @@ fn altered_proofs_are_wrong() {
         (invalid, &per_key),
         (valid, &snapshot),
     ] {
-        let proof = verify(&results.to_string(), history, &options(STRICT)).expect("results");
+        let proof = verify(
+            &results.to_string(),
+            history,
+            &options(STRICT),
+            checker::Required::Any,
+        )
+        .expect("results");
         assert!(matches!(proof, Proof::Wrong(_)), "{proof:?} for {results}");
     }
 }
@@ -626,7 +644,8 @@ fn scans_of_a_queue_read_only_its_live_keys() {
                 "{promise}, {model}: {:.300}",
                 results.to_string()
             );
-            let proof = verify(&results.to_string(), &history, &options).expect("results");
+            let proof =
+                verify(&results.to_string(), &history, &options, checker::Required::Any).expect("results");
             assert!(
                 matches!(proof, Proof::Holds { .. }),
                 "{promise}, {model}: {proof:?}"
@@ -663,8 +682,13 @@ fn witness_without_its_mismatches_holds_only_if_they_fit() {
             &text,
         );
         results["witness"]["orders"][0]["order"] = json!([0]);
-        let proof =
-            verify(&results.to_string(), &read("snapshot", &text), &options(STRICT)).expect("results");
+        let proof = verify(
+            &results.to_string(),
+            &read("snapshot", &text),
+            &options(STRICT),
+            checker::Required::Any,
+        )
+        .expect("results");
         assert_eq!(matches!(proof, Proof::Holds { .. }), holds, "{proof:?}");
     }
 }

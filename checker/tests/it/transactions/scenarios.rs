@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use checker::history::History;
-use checker::transactions::{TransactionAnalysis, TransactionOptions, Unwritten, list_append, rw_register};
+use checker::transactions::{TransactionAnalysis, TransactionOptions, Unwritten, list_append};
 
 use super::script;
 
@@ -81,7 +81,7 @@ fn run(text: &str) -> String {
     let (history, model, options) = scenario(text);
     let analysis = match model {
         "list-append" => list_append(&history, &options),
-        "rw-register" => rw_register(&history, &options),
+        "rw-register" => checker::transactions::check(&history, checker::ModelName::RwRegister, &options),
         other => panic!("no scenario of {other}"),
     };
     report_of(&analysis.unwrap())

@@ -3,7 +3,7 @@
 use checker::Validity;
 use checker::transactions::{
     AnomalyKind, ConsistencyModel, Evidence, Shape, Store, TransactionOptions, TransactionSimulation,
-    Workload, list_append, rw_register,
+    Workload, list_append,
 };
 
 use super::setting;
@@ -117,7 +117,9 @@ fn run(known: &Known, workload: Workload, seed: u64) {
         };
         match workload {
             Workload::ListAppend => list_append(&history, &options),
-            Workload::RwRegister => rw_register(&history, &options),
+            Workload::RwRegister => {
+                checker::transactions::check(&history, checker::ModelName::RwRegister, &options)
+            }
         }
         .unwrap_or_else(|error| panic!("{name}: {error}"))
     };
@@ -158,7 +160,7 @@ fn run(known: &Known, workload: Workload, seed: u64) {
     }
     for kind in known.shows {
         assert!(
-            all.anomaly(*kind).is_some(),
+            all.anomalies.iter().any(|it| it.kind == *kind),
             "{name}: no {kind} among {:?}",
             all.anomaly_types
         );

@@ -48,7 +48,13 @@ fn results_of(history: &History) -> Json {
 }
 
 fn proof(results: &Json, history: &History) -> Proof {
-    verify(&results.to_string(), history, &CheckOptions::default()).expect("results")
+    verify(
+        &results.to_string(),
+        history,
+        &CheckOptions::default(),
+        checker::Required::Any,
+    )
+    .expect("results")
 }
 
 /// An operation as it appears in results.

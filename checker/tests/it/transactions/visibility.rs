@@ -2,9 +2,8 @@
 
 use checker::generate::seeds;
 use checker::history::{History, Value};
-use checker::internal::{Visibility, check_visibility, verify_under};
 use checker::transactions::{Store, TransactionSimulation, Workload, check};
-use checker::{CheckOptions, Proof};
+use checker::{CheckOptions, Proof, Visibility, check_visibility};
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -28,7 +27,7 @@ const MODELS: [&str; 9] = [
 fn verified(history: &History, results: &Json) -> Proof {
     let mut options = CheckOptions::default();
     options.transactions.consistency_models.clear();
-    verify_under(&results.to_string(), history, &options, &[]).unwrap()
+    checker::verify(&results.to_string(), history, &options, checker::Required::Any).unwrap()
 }
 
 /// The results of a check, whose proof must hold.

@@ -2,7 +2,7 @@
 
 use checker::Validity;
 use checker::history::History;
-use checker::transactions::{AnomalyKind, ConsistencyModel, TransactionOptions, watch};
+use checker::transactions::{AnomalyKind, ConsistencyModel, TransactionOptions};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
@@ -212,7 +212,8 @@ fn watches_are_illegal_if_no_order_explains_them() {
         let legal = explains(&ops, &ops.iter().collect::<Vec<_>>(), &[]);
         let script = script(&ops);
         let history = streams::history("watch", &script);
-        let analysis = watch(&history, &options).expect("watches");
+        let analysis =
+            checker::transactions::check(&history, checker::ModelName::Watch, &options).expect("watches");
         // If too little was watched, the verdict on a valid history is unknown.
         assert_eq!(
             analysis.valid != Validity::False,
@@ -240,7 +241,12 @@ fn a_cas_by_revision_is_refused_and_not_misread() {
 {"index":1,"time":2,"process":0,"type":"ok","f":"cas","key":"a","value":[null,3],"rev":2}
 "#;
     let history = History::read(text, None, &Default::default()).expect("a history");
-    let refused = watch(&history, &TransactionOptions::default()).expect_err("refused");
+    let refused = checker::transactions::check(
+        &history,
+        checker::ModelName::Watch,
+        &TransactionOptions::default(),
+    )
+    .expect_err("refused");
     assert!(refused.to_string().contains("cas by revision"), "{refused}");
 }
 
@@ -252,8 +258,12 @@ fn a_read_may_begin_before_the_unanswered_cas_whose_value_it_finds() {
         10..50 get a null -> ok 3
         20..25 set a 2 -> ok 2 rev 9
         30..35 cas a [2,3] -> info [2,3]"#;
-    let analysis =
-        watch(&streams::history("watch", script), &TransactionOptions::default()).expect("watches");
+    let analysis = checker::transactions::check(
+        &streams::history("watch", script),
+        checker::ModelName::Watch,
+        &TransactionOptions::default(),
+    )
+    .expect("watches");
     assert_eq!(analysis.valid, Validity::True, "{:?}", analysis.sentence);
 }
 
@@ -276,7 +286,8 @@ fn a_write_without_a_revision_needs_one_place_for_all_keys() {
     };
     let (legal, illegal, options) = (watched_from(25), watched_from(20), TransactionOptions::default());
     let [yes, mut no] = [&legal, &illegal].map(|history| {
-        let analysis = watch(history, &options).expect("watches");
+        let analysis =
+            checker::transactions::check(history, checker::ModelName::Watch, &options).expect("watches");
         proof::proven(history, "watch", &options, &analysis, true);
         json!(analysis)
     });
@@ -316,10 +327,16 @@ fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
             ..TransactionOptions::default()
         };
         let timed = under(ConsistencyModel::StrongSnapshotIsolation);
-        let analysis = watch(&history, &timed).expect("watches");
+        let analysis =
+            checker::transactions::check(&history, checker::ModelName::Watch, &timed).expect("watches");
         assert_eq!(analysis.valid, Validity::False, "{reported}");
         proof::proven(&history, "watch", &timed, &analysis, true);
-        let timeless = watch(&history, &under(ConsistencyModel::Serializable)).expect("watches");
+        let timeless = checker::transactions::check(
+            &history,
+            checker::ModelName::Watch,
+            &under(ConsistencyModel::Serializable),
+        )
+        .expect("watches");
         assert_ne!(timeless.valid, Validity::False, "{reported}");
     }
 }
@@ -335,8 +352,17 @@ fn a_watch_with_many_wrong_events_does_not_hide_another() {
         events.join(",")
     );
     let history = streams::history("watch", &script);
-    let analysis = watch(&history, &TransactionOptions::default()).expect("watches");
-    let duplicates = analysis.anomaly(AnomalyKind::WatchDuplicate).expect("found");
+    let analysis = checker::transactions::check(
+        &history,
+        checker::ModelName::Watch,
+        &TransactionOptions::default(),
+    )
+    .expect("watches");
+    let duplicates = analysis
+        .anomalies
+        .iter()
+        .find(|it| it.kind == AnomalyKind::WatchDuplicate)
+        .expect("found");
     assert_eq!((duplicates.count, duplicates.cases.len()), (21, 2));
     assert!(duplicates.cases[1].sentence.ends_with("watched from revision 19"));
 }

@@ -166,7 +166,10 @@ fn a_small_violation_is_found_after_a_long_valid_history() {
         }
         let longer = History::from_events(history.header().clone(), events).unwrap();
         let analysis = proven_under(&longer, ConsistencyModel::SnapshotIsolation);
-        let found = analysis.anomaly(AnomalyKind::NoSnapshotOrder(Evidence::Data));
+        let found = analysis
+            .anomalies
+            .iter()
+            .find(|it| it.kind == AnomalyKind::NoSnapshotOrder(Evidence::Data));
         assert_eq!(found.expect("a violation").cases[0].transactions.len(), 3);
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined, brie
     let header = history.header();
     let mut notes = details.follow_up.notes.clone();
     if let (Validity::Valid, Some(analysis)) = (outcome, check.analysis()) {
-        notes.extend(checker::internal::notes(history, analysis));
+        notes.extend(analysis.notes.iter().cloned());
     }
     let results = Results {
         ordeal: results::VERSION,
