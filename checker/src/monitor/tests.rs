@@ -481,7 +481,7 @@ fn the_order_within_an_instant_outlives_what_is_forgotten() {
         assert_eq!(accused, expected, "seed {seed}");
         *(if expected { &mut illegal } else { &mut legal }) += 1;
     }
-    each_is_common(&[legal, illegal], 500, 10);
+    each_is_common(&[legal, illegal], crate::properties::scaled(499) + 1, 10);
 }
 
 /// After tied events, the frontier is partial until the value is certain again. A read without a response

@@ -242,7 +242,8 @@ fn lines_that_are_no_events() {
     );
     refused(
         "what is this?\n",
-        "h:1: unknown format; expected JSON, EDN, jepsen.log, history.txt or CSV with a header",
+        "h:1: unknown format; expected JSON, EDN, jepsen.log, history.txt or CSV with a header, in UTF-8 or in UTF-16 \
+         with a byte order mark, and compressed only with gzip or zstd",
     );
     refused(
         "[{:process 0 :type :invoke :f :read}\n",
