@@ -78,7 +78,7 @@ impl NodesArgs {
     ///
     /// # Errors
     /// [`SecureError`] names the file that cannot be used.
-    pub fn client(self) -> Result<Client, SecureError> {
+    pub(crate) fn client(self) -> Result<Client, SecureError> {
         let access = self.access.read()?;
         Ok(Client::with(self.urls, access))
     }

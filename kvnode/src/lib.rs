@@ -22,7 +22,7 @@
 
 pub mod env;
 
-pub mod histogram;
+mod histogram;
 
 pub mod secure;
 
@@ -34,9 +34,9 @@ pub mod state;
 
 pub mod raft;
 
-mod rpc;
+pub mod rpc;
 
-pub mod node;
+mod node;
 
 mod shard;
 
@@ -49,12 +49,9 @@ pub mod run;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
 
-pub mod bench;
+mod bench;
 
 pub mod cli;
-
-mod compat;
-pub use compat::*;
 
 /// The version of this build, with a suffix if it contains planted bugs.
 pub const VERSION: &str = if cfg!(feature = "planted-bugs") {

@@ -10,9 +10,10 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use crate::api::{peer, server};
-use crate::backup::periodic::{Schedule, make_backups};
+use crate::backup::periodic::make_backups;
 use crate::backup::store::{Store, StoreError};
 use crate::config::Config;
+use crate::config::backup::Schedule;
 use crate::env::fs::off_worker;
 use crate::env::{clock, fs, net};
 use crate::node::Node;

@@ -1,8 +1,8 @@
 //! Fuzzes peer frames: any input is decoded or rejected with an error, using no more memory than its length.
 #![no_main]
 
-use kvnode::peer::frame;
-use kvnode::peer::message::{Hello, Reply, Request, Welcome};
+use kvnode::rpc::frame;
+use kvnode::rpc::message::{Hello, Reply, Request, Welcome};
 use libfuzzer_sys::fuzz_target;
 use serde::de::DeserializeOwned;
 

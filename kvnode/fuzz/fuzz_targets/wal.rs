@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use kvnode::env::fs::{Disk, DiskFile};
-use kvnode::raft::wal::{self, MAX_BATCH_BYTES};
+use kvnode::raft::wal;
 use libfuzzer_sys::fuzz_target;
 
 const MAGIC: &[u8] = b"KVWAL2\n\0";
@@ -61,8 +61,7 @@ fuzz_target!(|bytes: &[u8]| {
     // the records of a valid batch.
     let header = [MAGIC, SALT, &checksum(MAGIC, SALT)].concat();
     look([&header, bytes].concat());
-    let records = &bytes[..bytes.len().min(MAX_BATCH_BYTES - 8)];
-    let body = [&1_u64.to_le_bytes()[..], records].concat();
-    let length = (records.len() as u32).to_le_bytes();
+    let body = [&1_u64.to_le_bytes()[..], bytes].concat();
+    let length = (bytes.len() as u32).to_le_bytes();
     look([&header[..], &length, &checksum(SALT, &body), &body].concat());
 });

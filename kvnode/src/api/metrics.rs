@@ -11,7 +11,7 @@ use crate::node::membership;
 use crate::node::request_stats::ROUTES;
 
 /// The node's metrics in the Prometheus text format.
-pub fn text(node: &Arc<Node>) -> String {
+pub(crate) fn text(node: &Arc<Node>) -> String {
     let mut text = String::new();
     let out = &mut text;
     gauges(node, out);

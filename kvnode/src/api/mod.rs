@@ -3,6 +3,6 @@
 mod grpc;
 pub(crate) mod http;
 pub(crate) mod metrics;
-pub mod peer;
+pub(crate) mod peer;
 mod preface;
-pub mod server;
+pub(crate) mod server;

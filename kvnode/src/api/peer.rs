@@ -63,7 +63,7 @@ impl Logged {
 }
 
 /// Accepts connections until the listener fails.
-pub async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
+pub(crate) async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
     let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let logged = Arc::new(Logged::default());
     let mut strangers: VecDeque<oneshot::Receiver<()>> = VecDeque::new();

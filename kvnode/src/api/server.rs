@@ -16,7 +16,7 @@ use crate::secure::stream::Stream;
 const MAX_REFUSALS: usize = 64;
 
 /// Accepts connections until the node ends.
-pub async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
+pub(crate) async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
     let node = service.node().clone();
     let room = Arc::new(Semaphore::new(node.config().max_connections));
     let grpc = Arc::new(grpc::routes::Router::new(service.clone()));

@@ -8,10 +8,10 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 
 use super::input;
-use super::periodic::Schedule;
 use super::restore::{self, Owner};
-use super::store::{Store, StoreOptions};
-use super::{Manifest, groups, salvage, take};
+use super::store::Store;
+use super::{Manifest, groups, is_id, salvage, take};
+use crate::config::backup::{Schedule, StoreOptions};
 use crate::config::cluster::{ClusterSpec, NodeId, PlaceArgs};
 use crate::config::duration::Seconds;
 use crate::config::settings::Settings;
@@ -28,7 +28,7 @@ use crate::state::table::FIRST_GROUP;
 /// S3 options. Credentials come only from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and
 /// AWS_REGION.
 #[derive(Debug, Clone, Default, Args)]
-pub struct StoreArgs {
+pub(crate) struct StoreArgs {
     /// S3-compatible endpoint for backups, https://HOST:PORT [default: Amazon S3].
     #[arg(long, env = "KVNODE_BACKUP_ENDPOINT", value_name = "URL")]
     backup_endpoint: Option<String>,
@@ -57,7 +57,7 @@ impl StoreArgs {
 
 /// Flags for periodic backups.
 #[derive(Debug, Args)]
-pub struct ScheduleArgs {
+pub(crate) struct ScheduleArgs {
     /// Write periodic backups to file:///FOLDER or s3://BUCKET/PREFIX. Set it on every node; the leader takes them.
     #[arg(long, env = "KVNODE_BACKUP_TO", value_name = "URL")]
     backup_to: Option<String>,
@@ -76,7 +76,7 @@ pub struct ScheduleArgs {
 
 impl ScheduleArgs {
     /// The schedule from these flags and the other configuration sources; `None` if no destination is set.
-    pub fn schedule(self, settings: &mut Settings<'_>) -> Option<Schedule> {
+    pub(crate) fn schedule(self, settings: &mut Settings<'_>) -> Option<Schedule> {
         let url = settings.take("backup_to", self.backup_to, None);
         let hourly = Seconds(Duration::from_secs(3600));
         let (every, keep) = (url.as_ref().map(|_| hourly), url.as_ref().map(|_| 24));
@@ -124,7 +124,7 @@ impl ScheduleArgs {
   kvnode backup --from-dir /var/lib/kvnode --to file:///var/backups/kvnode   # stop the node first
   kvnode backup list s3://bucket/kvnode
   kvnode backup verify s3://bucket/kvnode")]
-pub struct BackupArgs {
+pub(crate) struct BackupArgs {
     #[command(subcommand)]
     other: Option<BackupCommand>,
     /// Destination: file:///FOLDER or s3://BUCKET/PREFIX.
@@ -172,7 +172,7 @@ enum BackupCommand {
 
 The restored directory belongs to a new cluster with one member. Start that node, then start the
 other nodes with empty directories and add them one at a time. `restore` prints these commands.")]
-pub struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// The backup to restore: URL/NAME, URL for the newest, or a file from /cluster/backup.
     #[arg(long, value_name = "URL")]
     from: String,
@@ -201,7 +201,7 @@ pub struct RestoreArgs {
 ///
 /// # Errors
 /// A human-readable error that says what failed, where, and how to fix it.
-pub async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
+pub(crate) async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
     match args.other {
         Some(BackupCommand::List { url, store }) => list(&Store::open(&store.options(url))?).await,
         Some(BackupCommand::Verify { url, store }) => {
@@ -280,7 +280,7 @@ async fn list(store: &Store) -> anyhow::Result<bool> {
 ///
 /// # Errors
 /// A human-readable error that says what failed, where, and how to fix it.
-pub async fn restore(args: RestoreArgs) -> anyhow::Result<bool> {
+pub(crate) async fn restore(args: RestoreArgs) -> anyhow::Result<bool> {
     let (node, cluster, data_dir) = args.place.all().map_err(input)?;
     let peer = cluster.members().get(&node).cloned();
     let peer = peer.ok_or_else(|| {
@@ -458,15 +458,8 @@ impl Source {
 /// Splits a URL into the location and, if it ends with one, a backup's name.
 fn split(url: &str) -> (&str, Option<&str>) {
     let url = url.trim_end_matches('/');
-    let is_name = |name: &str| {
-        name.len() == 28
-            && name.as_bytes()[18..20] == *b"Z-"
-            && name
-                .bytes()
-                .all(|byte| byte.is_ascii_hexdigit() || b"TZ-".contains(&byte))
-    };
     match url.rsplit_once('/') {
-        Some((place, name)) if is_name(name) => (place, Some(name)),
+        Some((place, name)) if is_id(name) => (place, Some(name)),
         _ => (url, None),
     }
 }

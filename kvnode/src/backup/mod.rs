@@ -10,25 +10,25 @@
 //! continue, because the log resumes after the backup's index. Idempotency keys are kept, so requests in the
 //! backup are not executed again. Writes acknowledged after the backup are lost.
 //!
-//! - [`store`] accesses the backup location: a folder, or an S3-compatible service;
-//! - [`transport`] carries `object_store`'s requests over our own sockets and TLS;
-//! - [`upload`] sends a snapshot and checks it on the way;
-//! - [`take`] takes a backup, on request or for the node itself;
+//! - `store` accesses the backup location: a folder, or an S3-compatible service;
+//! - `transport` carries `object_store`'s requests over our own sockets and TLS;
+//! - `upload` sends a snapshot and checks it on the way;
+//! - `take` takes a backup, on request or for the node itself;
 //! - `groups` does so for a sharded cluster;
-//! - [`periodic`] takes backups on a schedule, on one node of the cluster;
-//! - [`restore`] turns a backup into a data directory;
-//! - [`salvage`] recovers the state from a stopped node's directory.
+//! - `periodic` takes backups on a schedule, on one node of the cluster;
+//! - `restore` turns a backup into a data directory;
+//! - `salvage` recovers the state from a stopped node's directory.
 
-pub mod args;
+pub(crate) mod args;
 mod groups;
-pub mod periodic;
-pub mod restore;
+pub(crate) mod periodic;
+pub(crate) mod restore;
 mod s3;
-pub mod salvage;
-pub mod store;
-pub mod take;
+pub(crate) mod salvage;
+pub(crate) mod store;
+pub(crate) mod take;
 pub mod transport;
-pub mod upload;
+pub(crate) mod upload;
 
 use serde::{Deserialize, Serialize};
 

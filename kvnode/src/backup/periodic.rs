@@ -11,11 +11,10 @@ use tracing::{info, warn};
 
 use super::store::Store;
 use super::{Manifest, take};
-pub use crate::config::backup::Schedule;
+use crate::config::backup::Schedule;
 use crate::env::clock;
 use crate::env::worker::aside;
 use crate::node::Node;
-pub use crate::node::backup_status::Backups;
 use crate::node::backup_status::Stored;
 use crate::node::service::Service;
 
@@ -29,7 +28,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 const BARRIER: Duration = Duration::from_secs(10);
 
 /// Takes a backup whenever one is due and this node is responsible for it. Runs as long as the node does.
-pub async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule, store: Store) {
+pub(crate) async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule, store: Store) {
     let node = service.node().clone();
     let mut pause = FIRST_PAUSE;
     // The time of the newest backup. The outer `None` means that the store has not been queried since this

@@ -29,7 +29,7 @@ use crate::state::State;
 
 /// The node that will own the restored directory.
 #[derive(Debug, Clone)]
-pub struct Owner {
+pub(crate) struct Owner {
     /// The node's id.
     pub id: NodeId,
     /// The node's addresses.
@@ -40,7 +40,7 @@ pub struct Owner {
 
 /// What was restored.
 #[derive(Debug)]
-pub struct Restored {
+pub(crate) struct Restored {
     /// The new cluster's name.
     pub cluster: String,
     /// The manifest of the restored backup.
@@ -51,7 +51,7 @@ pub struct Restored {
 ///
 /// # Errors
 /// If there is no such backup, the newest is ambiguous, or the store fails.
-pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
+pub(crate) async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
     if let Some(id) = id {
         return Ok(store.manifest(id).await?);
     }
@@ -90,7 +90,7 @@ pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
 ///
 /// # Errors
 /// The error names the object and, for a damaged block, the offset.
-pub async fn fetch(
+pub(crate) async fn fetch(
     store: &Store,
     manifest: &Manifest,
     progress: &mut dyn FnMut(u64),
@@ -103,21 +103,16 @@ pub async fn fetch(
     }
     let within = format!("{}/{SNAPSHOT}", manifest.id);
     let place = store.shown(&within);
-    let scratch = tempfile::Builder::new()
-        .prefix("kvnode-restore-")
-        .tempdir()
-        .context("cannot create a temporary directory")?;
-    let file = scratch.path().join(SNAPSHOT);
+    let scratch =
+        tempfile::NamedTempFile::with_prefix("kvnode-restore-").context("cannot create a temporary file")?;
+    let file = scratch.path().to_owned();
     let (objects, path) = store.object(&manifest.id, SNAPSHOT);
     let got = objects
         .get(&path)
         .await
         .map_err(|error| store.refused(&within, &error))?;
     let (mut stream, mut sum, mut bytes) = (got.into_stream(), digest::Context::new(&digest::SHA256), 0);
-    let mut out = BufWriter::with_capacity(
-        1 << 20,
-        fs::create(&file).context("cannot create a temporary file")?,
-    );
+    let mut out = BufWriter::with_capacity(1 << 20, scratch.as_file());
     while let Some(piece) = stream
         .try_next()
         .await
@@ -196,7 +191,7 @@ pub(super) fn read_file(path: &Path) -> anyhow::Result<(Manifest, SnapshotMeta, 
 ///
 /// # Errors
 /// If the directory is not empty, the new cluster would have the old one's name, or an I/O operation fails.
-pub fn make_directory(
+pub(crate) fn make_directory(
     directory: &Path,
     owner: Owner,
     manifest: Manifest,

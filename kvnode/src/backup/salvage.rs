@@ -15,7 +15,7 @@ use crate::raft::wal::{self, is_covered};
 use crate::state::Changes;
 
 /// The state recovered from a data directory.
-pub struct Salvaged {
+pub(crate) struct Salvaged {
     /// The cluster's name, or a placeholder if it is unreadable.
     pub cluster: String,
     /// The state after the last entry in the log.
@@ -33,7 +33,7 @@ const NAMELESS: &str = "salvaged";
 ///
 /// # Errors
 /// When a node uses the directory, or something in it is missing or damaged.
-pub fn read(directory: &Path) -> anyhow::Result<Salvaged> {
+pub(crate) fn read(directory: &Path) -> anyhow::Result<Salvaged> {
     let shown = directory.display();
     let cluster = match data_dir::owner(directory) {
         Ok(Some(owner)) => owner.cluster,

@@ -16,8 +16,8 @@ use super::{Manifest, fresh_id, groups, is_id};
 use crate::client::{Client, Download};
 use crate::env::worker::aside;
 use crate::env::{clock, fs};
+use crate::node::export;
 use crate::node::service::Service;
-use crate::node::{Node, export};
 use crate::raft::{SnapshotMeta, snapshot};
 use crate::state::State;
 use crate::state::shard::Layout;
@@ -37,7 +37,7 @@ const PIECE_BYTES: usize = 1 << 20;
 /// # Errors
 /// If no node responds, the download is interrupted, the temporary file cannot be written, or the store
 /// fails.
-pub async fn from_node(
+pub(crate) async fn from_node(
     client: &mut Client,
     store: Store,
     fetched: &mut dyn FnMut(u64),
@@ -147,21 +147,11 @@ fn upload_runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     runtime.context("cannot start the upload's runtime")
 }
 
-/// Backs up this node's current state. Call it after a read barrier and, like [`of_state`], off the worker
-/// thread.
-///
-/// # Errors
-/// If the store fails.
-pub fn of_this_node(node: &Arc<Node>, store: Store) -> anyhow::Result<Manifest> {
-    let (meta, state) = node.machine().frozen();
-    of_state(node.config().cluster_id.clone(), &meta, &state, store)
-}
-
 /// Backs up a state. Call it off the worker thread: it encodes, hashes and encrypts on the calling thread.
 ///
 /// # Errors
 /// If the store fails.
-pub fn of_state(
+pub(crate) fn of_state(
     cluster: String,
     meta: &SnapshotMeta,
     state: &State,
@@ -229,7 +219,7 @@ fn dated(listing: Listing, cluster: &str) -> Vec<Manifest> {
 ///
 /// # Errors
 /// If the store fails.
-pub async fn prune(store: &Store, cluster: &str, keep: usize) -> Result<usize, StoreError> {
+pub(crate) async fn prune(store: &Store, cluster: &str, keep: usize) -> Result<usize, StoreError> {
     let mut listing = store.list().await?;
     let unfinished = std::mem::take(&mut listing.unfinished);
     let own = dated(listing, cluster);
@@ -251,7 +241,7 @@ pub async fn prune(store: &Store, cluster: &str, keep: usize) -> Result<usize, S
 ///
 /// # Errors
 /// If the store fails.
-pub async fn newest(store: &Store, cluster: &str) -> Result<Option<Manifest>, StoreError> {
+pub(crate) async fn newest(store: &Store, cluster: &str) -> Result<Option<Manifest>, StoreError> {
     let listing = clock::timeout(Duration::from_secs(120), store.list())
         .await
         .map_err(|_| StoreError::Refused {

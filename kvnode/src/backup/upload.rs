@@ -15,7 +15,7 @@ const PART_BYTES: usize = 8 << 20;
 const PARTS: usize = 2;
 
 /// A backup being written.
-pub struct Upload {
+pub(crate) struct Upload {
     store: Store,
     cluster: String,
     id: String,
@@ -30,7 +30,7 @@ pub struct Upload {
 
 impl Upload {
     /// Creates an upload without sending anything.
-    pub fn new(store: Store, cluster: String) -> Upload {
+    pub(crate) fn new(store: Store, cluster: String) -> Upload {
         let taken_ms = clock::wall_ms();
         Upload {
             store,
@@ -50,16 +50,11 @@ impl Upload {
         Upload { id, ..self }
     }
 
-    /// The backup's name.
-    pub fn id(&self) -> &str {
-        &self.id
-    }
-
     /// Sends the next bytes of the snapshot.
     ///
     /// # Errors
     /// If the bytes are damaged or the store fails. Call [`Upload::abort`] to clean up.
-    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         self.check.push(bytes).map_err(|error| self.damaged(&error))?;
         self.sum.update(bytes);
         self.bytes += bytes.len() as u64;
@@ -88,7 +83,7 @@ impl Upload {
     ///
     /// # Errors
     /// If the snapshot is incomplete or the store fails. No backup is listed in that case.
-    pub async fn finish(mut self) -> Result<Manifest, StoreError> {
+    pub(crate) async fn finish(mut self) -> Result<Manifest, StoreError> {
         let about = match std::mem::take(&mut self.check).finish() {
             Ok(about) => about,
             Err(error) => {
@@ -136,7 +131,7 @@ impl Upload {
 
     /// Removes the uploaded data on a best-effort basis. Leftovers have no manifest, so they only waste
     /// space.
-    pub async fn abort(mut self) {
+    pub(crate) async fn abort(mut self) {
         if let Some(parts) = self.parts.take() {
             let _ = parts.abort().await;
         }

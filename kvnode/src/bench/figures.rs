@@ -9,13 +9,14 @@ use nix::sys::signal::Signal;
 
 use super::load::{self, Http, Target, at};
 use super::servers::Servers;
+use super::{Benchmark, Tell, shards, throughput};
 use crate::env::fs::DiskFile;
 use crate::env::worker::aside;
 use crate::env::{clock, fs};
 
-/// What can be measured beside the throughput.
+/// What can be measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Figure {
+pub(super) enum Figure {
     /// Sets and gets per second, compared with etcd.
     Throughput,
     /// Time from start to ready, for a single node with an empty data directory.
@@ -34,21 +35,10 @@ pub enum Figure {
     HalfLoad,
     /// Availability for a retrying client while the followers take turns being paused for 5 s of every 10.
     Availability,
-}
-
-/// The sizes of the measurements.
-#[derive(Debug, Clone)]
-pub struct Amounts {
-    /// The number of failovers, and of node starts.
-    pub rounds: usize,
-    /// The number of keys on the restarted node.
-    pub keys: usize,
-    /// The number of writes for the disk figure, spread over `OVERWRITTEN` keys.
-    pub overwrites: usize,
-    /// The number of idle connections to open.
-    pub idle: usize,
-    /// The duration of the load.
-    pub load: Duration,
+    /// Each node's CPU time and data in two groups, compared with one group.
+    Shards,
+    /// Availability while slots move under load, compared with a failover.
+    Move,
 }
 
 /// The number of connections that saturates two CPUs.
@@ -110,29 +100,37 @@ impl Figure {
                  disk I/O. A separate file is fsynced continuously to identify windows lost to stalls of this \
                  machine's disk"
             }
+            Figure::Shards => shards::SHARES_METHOD,
+            Figure::Move => shards::MOVE_METHOD,
         }
     }
 }
 
-/// Measures one figure and returns it as a line of text.
-///
-/// # Errors
-/// When nodes do not start, or do not answer.
-pub(super) async fn figure(figure: Figure, amounts: &Amounts, folder: &Path) -> anyhow::Result<String> {
-    match figure {
-        Figure::Throughput => Ok(String::new()),
-        Figure::Start => start(amounts.rounds, folder).await,
-        Figure::Failover => Ok(format!(
+/// Measures one figure, and passes its lines to `emit`.
+pub(super) async fn measure(
+    figure: Figure,
+    benchmark: &Benchmark,
+    folder: &Path,
+    emit: Tell<'_>,
+) -> anyhow::Result<()> {
+    let load = benchmark.load_seconds.0;
+    let line = match figure {
+        Figure::Throughput => return throughput::table(benchmark, folder, emit).await,
+        Figure::Shards => return shards::shares(benchmark, folder, emit).await,
+        Figure::Move => return shards::moves(benchmark, folder, emit).await,
+        Figure::Start => start(benchmark.rounds, folder).await?,
+        Figure::Failover => format!(
             "SIGKILL of the leader to the next write: {}",
-            spread(failovers(amounts.rounds, &folder.join("failover")).await?)
-        )),
-        Figure::Restart => restart(amounts.keys, folder).await,
-        Figure::Disk => disk(amounts.overwrites, folder).await,
-        Figure::Idle => idle(amounts.idle, folder).await,
-        Figure::Steady => steady(amounts.load, folder).await,
-        Figure::HalfLoad => half_load(amounts.load, folder).await,
-        Figure::Availability => availability(amounts.load, folder).await,
-    }
+            spread(failovers(benchmark.rounds, &folder.join("failover")).await?)
+        ),
+        Figure::Restart => restart(benchmark.keys, folder).await?,
+        Figure::Disk => disk(benchmark.overwrites, folder).await?,
+        Figure::Idle => idle(benchmark.idle, folder).await?,
+        Figure::Steady => steady(load, folder).await?,
+        Figure::HalfLoad => half_load(load, folder).await?,
+        Figure::Availability => availability(load, folder).await?,
+    };
+    emit(&line)
 }
 
 async fn start(rounds: usize, folder: &Path) -> anyhow::Result<String> {

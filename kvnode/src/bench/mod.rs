@@ -3,7 +3,6 @@
 //! The program prints the method and the caveats of each [`Figure`]. etcd is measured over gRPC because its JSON
 //! gateway is slower. CPU time is the servers' alone, and memory is what they hold at the end of a turn.
 
-mod args;
 mod figures;
 mod grpc;
 mod load;
@@ -11,103 +10,73 @@ mod servers;
 mod shards;
 mod throughput;
 
-use std::fmt::Write;
 use std::path::PathBuf;
-use std::time::Duration;
 
-pub use args::with_all_flags;
-pub use figures::{Amounts, Figure};
+use clap::builder::RangedU64ValueParser;
 
-/// What to measure.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The duration of each timed measurement (a turn).
-    pub turn: Duration,
-    /// Numbers of connections.
-    pub connections: Vec<usize>,
-    /// The etcd executable. The comparison is skipped if it cannot be started.
-    pub etcd: PathBuf,
-    /// What to measure, in this order.
-    pub figures: Vec<Figure>,
-    /// The sizes of the measurements.
-    pub amounts: Amounts,
-}
+use crate::config::duration::Seconds;
+use figures::Figure;
 
 /// A callback for each line of output. An error from it stops the benchmark.
-pub type Tell<'a> = &'a mut dyn FnMut(&str) -> anyhow::Result<()>;
+type Tell<'a> = &'a mut dyn FnMut(&str) -> anyhow::Result<()>;
 
-/// Runs the benchmark, passing each line to `emit` as it is ready, and returns the whole table.
-///
-/// # Errors
-/// If a kvnode cluster cannot be started, or `emit` fails.
-pub async fn bench(plan: &Plan, emit: Tell<'_>) -> anyhow::Result<String> {
-    let benchmark = Benchmark {
-        plan: plan.clone(),
-        measurements: plan.figures.iter().copied().map(Measurement::Figure).collect(),
-        baseline: None,
-        repeat: 1,
-        shard_keys: 0,
-    };
-    benchmark.run(emit).await
-}
-
-/// The values of `--figure`. [`Figure`] is part of the released API and cannot gain variants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Measurement {
-    Figure(Figure),
-    Shards,
-    Move,
-}
-
-/// Everything that `kvnode bench` was asked to do: a [`Plan`], plus the settings that `Plan` has no fields for.
-#[derive(Debug, Clone)]
-pub struct Benchmark {
-    /// The basic settings. `plan.figures` is ignored in favour of `measurements`.
-    plan: Plan,
-    measurements: Vec<Measurement>,
-    /// Another kvnode program to compare the throughput with.
+/// The flags of `kvnode bench`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Benchmark {
+    /// Length of each measurement for throughput and shards, such as 5 (seconds), 500ms or 1m30s.
+    #[arg(long, default_value = "5", value_name = "DURATION")]
+    seconds: Seconds,
+    /// Comma-separated connection counts for throughput and shards.
+    #[arg(long, default_value = "1,16,64,256", value_delimiter = ',')]
+    connections: Vec<usize>,
+    /// The etcd executable. The comparison is skipped if it cannot be started.
+    #[arg(long, default_value = "etcd")]
+    etcd: PathBuf,
+    /// Number of repetitions for start, and of failovers for failover and move.
+    #[arg(long, default_value_t = 50)]
+    rounds: usize,
+    /// Number of keys for restart.
+    #[arg(long, default_value_t = 1_000_000)]
+    keys: usize,
+    /// Number of writes for disk.
+    #[arg(long, default_value_t = 10_000_000)]
+    overwrites: usize,
+    /// Number of connections for idle.
+    #[arg(long, default_value_t = 10_000)]
+    idle: usize,
+    /// Length of the load for steady, half-load and availability, such as 600 (seconds) or 10m.
+    #[arg(long, default_value = "600", value_name = "DURATION")]
+    load_seconds: Seconds,
+    /// Comma-separated measurements to run.
+    #[arg(long, value_enum, default_value = "throughput", value_delimiter = ',')]
+    figure: Vec<Figure>,
+    /// Another kvnode executable to compare the throughput with.
+    #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
-    /// The number of turns that are measured for each row of a table.
+    /// Measure each row of a table so many times, alternately, and report the median.
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = positive())]
     repeat: usize,
-    /// The number of keys to write in a sharded cluster, and also the number to move between groups.
+    /// Number of keys for shards and move.
+    #[arg(long, default_value_t = 100_000, value_name = "N", value_parser = positive())]
     shard_keys: usize,
 }
 
-impl Benchmark {
-    /// Like [`bench()`].
-    ///
-    /// # Errors
-    /// If a kvnode cluster cannot be started, or `emit` fails.
-    pub async fn run(&self, emit: Tell<'_>) -> anyhow::Result<String> {
-        let mut all = String::new();
-        for &measurement in &self.measurements {
-            let folder = tempfile::tempdir()?;
-            emit(&format!("method: {}", measurement.method()))?;
-            let mut result = |line: &str| {
-                let _ = writeln!(all, "{line}");
-                emit(line)
-            };
-            match measurement {
-                Measurement::Figure(Figure::Throughput) => {
-                    throughput::table(self, folder.path(), &mut result).await?;
-                }
-                Measurement::Shards => shards::shares(self, folder.path(), &mut result).await?,
-                Measurement::Move => shards::moves(self, folder.path(), &mut result).await?,
-                Measurement::Figure(other) => {
-                    result(&figures::figure(other, &self.plan.amounts, folder.path()).await?)?;
-                }
-            }
-        }
-        Ok(all)
-    }
+fn positive() -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(1..)
 }
 
-impl Measurement {
-    fn method(self) -> &'static str {
-        match self {
-            Measurement::Figure(figure) => figure.method(),
-            Measurement::Shards => shards::SHARES_METHOD,
-            Measurement::Move => shards::MOVE_METHOD,
+impl Benchmark {
+    /// Runs the benchmark, passing each line to `emit` as it is ready.
+    pub(crate) async fn run(mut self, emit: Tell<'_>) -> anyhow::Result<()> {
+        self.rounds = self.rounds.max(1);
+        if self.seconds.0.is_zero() {
+            self.seconds.0 = std::time::Duration::from_secs(1);
         }
+        for &figure in &self.figure {
+            let folder = tempfile::tempdir()?;
+            emit(&format!("method: {}", figure.method()))?;
+            figures::measure(figure, &self, folder.path(), emit).await?;
+        }
+        Ok(())
     }
 }

@@ -319,8 +319,8 @@ pub(super) async fn shares(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>)
         halves.iter().all(|half| !half.is_empty()),
         "one of the groups has no key; increase --shard-keys"
     );
-    let length = benchmark.plan.turn;
-    for &clients in &benchmark.plan.connections {
+    let length = benchmark.seconds.0;
+    for &clients in &benchmark.connections {
         let mut turns = [Vec::new(), Vec::new(), Vec::new()];
         for _ in 0..benchmark.repeat {
             turns[0].push(one.turn(clients, &all, length).await?);
@@ -398,7 +398,7 @@ pub(super) async fn moves(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) 
         bystanders.failed + bystanders.written,
         ms(bystanders.longest_gap)
     ))?;
-    let mut took = failovers(benchmark.plan.amounts.rounds, &folder.join("failover")).await?;
+    let mut took = failovers(benchmark.rounds, &folder.join("failover")).await?;
     took.sort_unstable();
     let (gap, failover) = (ms(probes.longest_gap), at(&took, 0.5));
     emit(&format!(

@@ -61,11 +61,11 @@ pub(super) async fn table(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) 
     emit("| store | operation | connections | per second | p50 ms | p99 ms | CPU us/op | MB |")?;
     emit("|---|---|---|---|---|---|---|---|")?;
     for kind in [Kind::Set, Kind::Get] {
-        for &connections in &benchmark.plan.connections {
+        for &connections in &benchmark.connections {
             let mut samples: Vec<_> = stores.iter().map(|store| (store.name, Vec::new())).collect();
             for _ in 0..benchmark.repeat {
                 for (store, (_, samples)) in stores.iter_mut().zip(&mut samples) {
-                    samples.push(store.measure(kind, connections, benchmark.plan.turn).await?);
+                    samples.push(store.measure(kind, connections, benchmark.seconds.0).await?);
                 }
             }
             for (name, cells) in rows(samples) {
@@ -99,9 +99,9 @@ async fn start(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) -> anyhow::
         ))?;
         stores.push(Store { name, servers });
     }
-    match Servers::etcd(&benchmark.plan.etcd, folder).await {
+    match Servers::etcd(&benchmark.etcd, folder).await {
         Ok(servers) => {
-            emit(&version(&benchmark.plan.etcd)?)?;
+            emit(&version(&benchmark.etcd)?)?;
             stores.push(Store { name: ETCD, servers });
         }
         Err(error) => emit(&format!("skipping etcd: {error:#}"))?,

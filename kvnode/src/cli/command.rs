@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
 use super::shards::ShardCommand;
-use super::{AdminCommand, NodeArgs, released};
+use super::{AdminCommand, NodeArgs};
 use crate::backup::args::{BackupArgs, RestoreArgs};
-use crate::bench::{self, Benchmark};
+use crate::bench::Benchmark;
 use crate::secure::access::{AccessArgs, NodesArgs};
 use crate::secure::tokens::Role;
 
@@ -67,7 +67,7 @@ pub(super) enum Command {
   kvnode bench --figure half-load --load-seconds 20   # latency and follower lag
   kvnode bench --figure shards,move --connections 64,256
   kvnode bench --figure failover,start --rounds 10")]
-    Bench(BenchFlags),
+    Bench(Benchmark),
     /// Back up a running cluster, or list or verify backups.
     Backup(Box<BackupArgs>),
     /// Restore a backup into the data directory of a new single-node cluster.
@@ -100,38 +100,10 @@ pub(super) enum Admin {
     Shards(ShardCommand),
 }
 
-/// The flags of `bench`, which the released `Action::Bench` and `with_all_flags` declare.
-#[derive(Debug)]
-pub(super) struct BenchFlags(pub(super) Benchmark);
-
-impl FromArgMatches for BenchFlags {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self(Benchmark::from_matches(matches)))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        self.0 = Benchmark::from_matches(matches);
-        Ok(())
-    }
-}
-
-impl Args for BenchFlags {
-    fn augment_args(command: clap::Command) -> clap::Command {
-        let released = released::Cli::command();
-        let flags = released
-            .find_subcommand("bench")
-            .expect("it is released")
-            .get_arguments();
-        bench::with_all_flags(command.args(flags))
-    }
-
-    fn augment_args_for_update(command: clap::Command) -> clap::Command {
-        Self::augment_args(command)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
 
     fn parse(line: &str) -> Result<Option<Command>, clap::Error> {
@@ -147,7 +119,7 @@ mod tests {
     fn bench_durations_keep_their_fractions() {
         let benchmark = format!("{:?}", parse("kvnode bench --seconds 1.5s").unwrap());
         assert!(
-            benchmark.contains("turn: 1.5s") && benchmark.contains("load: 600s"),
+            benchmark.contains("seconds: Seconds(1.5s)") && benchmark.contains("load_seconds: Seconds(600s)"),
             "{benchmark}"
         );
     }

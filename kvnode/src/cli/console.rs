@@ -11,7 +11,7 @@ use rustyline::history::DefaultHistory;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-pub use super::words::words;
+pub(super) use super::words::words;
 use crate::client::Client;
 use crate::env::fs;
 use crate::env::out;
@@ -20,7 +20,7 @@ use crate::env::out;
 const MAX_HISTORY: usize = 1000;
 
 /// The help text that lists the client's commands.
-pub const HELP: &str = "get K | set K=V | set K V | cas K OLD NEW | cas K - NEW (must not exist) | append K V | \
+pub(super) const HELP: &str = "get K | set K=V | set K V | cas K OLD NEW | cas K - NEW (must not exist) | append K V | \
 delete K | scan [PREFIX [AFTER]] | watch [PREFIX] | watch key K | status | members | help | quit";
 
 /// A parsed line of input.
@@ -42,7 +42,7 @@ pub enum Line {
 ///
 /// # Errors
 /// If the command is unknown or malformed.
-pub fn parse(words: &[String]) -> anyhow::Result<Line> {
+pub(super) fn parse(words: &[String]) -> anyhow::Result<Line> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let post = |target: &str, body: Value| Line::Ask(Method::POST, target.to_owned(), Some(body));
     let read = |target: String| Line::Ask(Method::GET, target, None);
@@ -79,7 +79,7 @@ pub fn parse(words: &[String]) -> anyhow::Result<Line> {
 /// How `get` prints its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Output {
+pub(super) enum Output {
     /// The whole response.
     Json,
     /// The value alone. An error goes to standard error.
@@ -88,7 +88,7 @@ pub enum Output {
 
 impl Output {
     /// Removes `--raw` from the arguments of a `get`, where it may stand before or after the key.
-    pub fn taken_from(self, words: &mut Vec<String>) -> Output {
+    pub(super) fn taken_from(self, words: &mut Vec<String>) -> Output {
         match words.iter().position(|word| word == "--raw") {
             Some(at) if words.len() == 3 && words[0] == "get" => {
                 words.remove(at);
@@ -103,7 +103,7 @@ impl Output {
 ///
 /// # Errors
 /// When no node responds.
-pub async fn carry_out(client: &mut Client, line: Line) -> anyhow::Result<bool> {
+pub(super) async fn carry_out(client: &mut Client, line: Line) -> anyhow::Result<bool> {
     execute(client, line, Output::Json).await
 }
 
@@ -111,7 +111,7 @@ pub async fn carry_out(client: &mut Client, line: Line) -> anyhow::Result<bool> 
 ///
 /// # Errors
 /// When no node responds.
-pub async fn execute(client: &mut Client, line: Line, output: Output) -> anyhow::Result<bool> {
+pub(super) async fn execute(client: &mut Client, line: Line, output: Output) -> anyhow::Result<bool> {
     match line {
         Line::Ask(method, target, body) => {
             let answer = client.ask(method, &target, body.as_ref()).await;
@@ -146,20 +146,12 @@ async fn execute_text(client: &mut Client, text: &str, output: Output) -> anyhow
     }
 }
 
-/// [`session`] with JSON output, and without its result.
-///
-/// # Errors
-/// When standard input or output fails.
-pub fn interactive(runtime: &Runtime, client: &mut Client) -> anyhow::Result<()> {
-    session(runtime, client, Output::Json).map(drop)
-}
-
 /// Executes the commands on standard input, with a prompt if that is a terminal. Returns false if piped input had a
 /// line that failed.
 ///
 /// # Errors
 /// When standard input or output fails.
-pub fn session(runtime: &Runtime, client: &mut Client, output: Output) -> anyhow::Result<bool> {
+pub(super) fn session(runtime: &Runtime, client: &mut Client, output: Output) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         return script(runtime, client, output);
     }
@@ -293,7 +285,7 @@ impl rustyline::validate::Validator for Words {}
 impl rustyline::Helper for Words {}
 
 /// Percent-encodes every character that is not unreserved in a URL.
-pub fn encoded(text: &str) -> String {
+pub(super) fn encoded(text: &str) -> String {
     text.bytes()
         .map(|byte| match byte {
             b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {

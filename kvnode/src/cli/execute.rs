@@ -9,7 +9,7 @@ use clap_complete::Shell;
 use short_help::one_line;
 use tokio::runtime::Runtime;
 
-use super::command::{Admin, Arguments, BenchFlags, Command};
+use super::command::{Admin, Arguments, Command};
 use super::short::SHORT_HELP;
 use super::{LogFormat, NodeArgs, NodePlan, console, health, inspect};
 use crate::backup::args::{backup, restore};
@@ -78,7 +78,7 @@ fn execute(runtime: &Runtime, command: Command) -> ExitCode {
             Ok(client) => exit_code(runtime.block_on(administer(client.patient(), command))),
             Err(error) => failed(INPUT, &error),
         },
-        Command::Bench(BenchFlags(benchmark)) => exit_code(runtime.block_on(measure(&benchmark))),
+        Command::Bench(benchmark) => exit_code(runtime.block_on(measure(benchmark))),
         Command::Backup(args) => exit_code(runtime.block_on(backup(*args))),
         Command::Restore(args) => exit_code(runtime.block_on(restore(*args))),
         Command::Token { role } => {
@@ -108,11 +108,11 @@ async fn administer(mut client: Client, command: Admin) -> anyhow::Result<bool> 
     }
 }
 
-async fn measure(benchmark: &Benchmark) -> anyhow::Result<bool> {
+async fn measure(benchmark: Benchmark) -> anyhow::Result<bool> {
     let mut print = |line: &str| out::more(line);
     // A signal must not leave the benchmark's servers behind.
     tokio::select! {
-        measured = benchmark.run(&mut print) => measured.map(|_| true),
+        measured = benchmark.run(&mut print) => measured.map(|()| true),
         signal = crate::run::terminated() => Err(anyhow::anyhow!("interrupted by {signal}")),
     }
 }

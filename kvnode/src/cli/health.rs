@@ -13,7 +13,7 @@ use crate::secure::access::Access;
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// Whether the node at `url` (`http://host:port` or `https://host:port`) passes its health check.
-pub async fn alive(access: &Access, url: &str) -> bool {
+pub(super) async fn alive(access: &Access, url: &str) -> bool {
     let request = Request::get("/health");
     let response = clock::timeout(LIMIT, exchange(access, url, request, Bytes::new())).await;
     matches!(response, Ok(Ok(response)) if response.status() == StatusCode::OK)

@@ -13,7 +13,7 @@ use crate::raft::wal;
 
 /// The result of inspecting a data directory.
 #[derive(Debug, Default)]
-pub struct Report {
+pub(super) struct Report {
     /// A description of the contents, one line per item.
     pub found: Vec<String>,
     /// Missing or damaged data, with the file and, if known, the offset. The rest is still read, since it may
@@ -25,7 +25,7 @@ pub struct Report {
 ///
 /// # Errors
 /// If it is not a data directory, or a running node uses it.
-pub fn inspect(directory: &Path) -> anyhow::Result<Report> {
+pub(super) fn inspect(directory: &Path) -> anyhow::Result<Report> {
     let shown = directory.display();
     if fs::is_locked(&directory.join("lock")) {
         // A write in progress would look like damage.

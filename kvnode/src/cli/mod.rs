@@ -2,12 +2,11 @@
 //! commands, and `execute.rs` runs them.
 
 mod command;
-pub mod console;
+mod console;
 mod execute;
-pub mod health;
-pub mod inspect;
-mod released;
-pub mod shards;
+mod health;
+mod inspect;
+mod shards;
 mod short;
 mod words;
 
@@ -31,7 +30,6 @@ use crate::secure::keyring::SecureFiles;
 use crate::secure::pem::IdentityFiles;
 
 pub use execute::main;
-pub use released::{Action, Cli};
 
 /// Changes to a cluster.
 #[derive(Debug, Subcommand)]

@@ -21,7 +21,7 @@ const RECOVERY_MS: u64 = 20_000;
 /// Changes to the groups and slots of a cluster.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
-pub enum ShardCommand {
+pub(super) enum ShardCommand {
     /// List the groups, their slots and the move in progress.
     Shards {
         /// Also show this key's slot and group.
@@ -93,7 +93,7 @@ pub enum ShardCommand {
 
 /// The flag of the commands that move slots.
 #[derive(Debug, Args)]
-pub struct Wait {
+pub(super) struct Wait {
     /// Return without waiting for the slots to move. They move whether or not this command keeps running.
     #[arg(long)]
     no_wait: bool,
@@ -104,7 +104,7 @@ impl ShardCommand {
     ///
     /// # Errors
     /// When no node responds.
-    pub async fn execute(self, client: &mut Client) -> anyhow::Result<bool> {
+    pub(super) async fn execute(self, client: &mut Client) -> anyhow::Result<bool> {
         let post = |target: &str, body| Line::Ask(Method::POST, target.to_owned(), Some(body));
         let group = |name: &str| format!("/cluster/groups/{}", encoded(name));
         let (line, wait) = match self {

@@ -4,7 +4,7 @@
 //! if they enclose a whole argument. The value of `set` and `append` is the rest of the line.
 
 /// The command and its arguments. `set KEY=VALUE` becomes `set`, `KEY`, `VALUE`.
-pub fn words(line: &str) -> Vec<String> {
+pub(super) fn words(line: &str) -> Vec<String> {
     let (command, mut rest) = first_word(line.trim_ascii());
     if let ("set", Some((key, value))) = (command, assignment(rest)) {
         return [command, key, unquoted(value)].map(str::to_owned).into();

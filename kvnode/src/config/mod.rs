@@ -1,7 +1,7 @@
 //! A node's configuration and its validation.
 
 pub(crate) mod backup;
-pub(crate) mod cluster;
+pub mod cluster;
 pub mod duration;
 pub(crate) mod settings;
 

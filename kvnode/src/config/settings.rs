@@ -17,7 +17,7 @@ use crate::env::fs;
 
 /// Where a value comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// The command line.
     Flag,
     /// The environment.
@@ -29,7 +29,7 @@ pub enum Source {
 }
 
 /// The configuration sources, and the settings read from them so far.
-pub struct Settings<'a> {
+pub(crate) struct Settings<'a> {
     matches: &'a ArgMatches,
     path: String,
     file: BTreeMap<String, (usize, toml::Value)>,
@@ -43,7 +43,7 @@ pub struct Settings<'a> {
 
 impl<'a> Settings<'a> {
     /// Combines the flags and environment variables with an optional file.
-    pub fn layered(matches: &'a ArgMatches, file: Option<&Path>) -> Settings<'a> {
+    pub(crate) fn layered(matches: &'a ArgMatches, file: Option<&Path>) -> Settings<'a> {
         let mut settings = Settings {
             matches,
             path: file.map(|path| path.display().to_string()).unwrap_or_default(),
@@ -88,7 +88,7 @@ impl<'a> Settings<'a> {
 
     /// The value of a setting, if any source has one. `flag` is the value of its flag or environment
     /// variable.
-    pub fn take<T: Serialize + DeserializeOwned>(
+    pub(crate) fn take<T: Serialize + DeserializeOwned>(
         &mut self,
         name: &'static str,
         flag: Option<T>,
@@ -124,7 +124,7 @@ impl<'a> Settings<'a> {
     }
 
     /// Records an error in a setting's value, together with its source.
-    pub fn mistake(&mut self, name: &str, what: impl std::fmt::Display) {
+    pub(crate) fn mistake(&mut self, name: &str, what: impl std::fmt::Display) {
         let source = self.taken.iter().rev().find(|(taken, ..)| *taken == name);
         match source.map(|(_, _, source)| source) {
             Some(Source::File(place)) => self.file_mistakes.push(format!("{place}: {name}: {what}")),
@@ -136,13 +136,13 @@ impl<'a> Settings<'a> {
     }
 
     /// Records an error that involves several settings.
-    pub fn contradiction(&mut self, what: impl std::fmt::Display) {
+    pub(crate) fn contradiction(&mut self, what: impl std::fmt::Display) {
         self.mistakes.push(what.to_string());
     }
 
     /// Reports the file's unused keys as unknown, and returns all errors. Those that may cause others come
     /// first.
-    pub fn finish(&mut self) -> Vec<String> {
+    pub(crate) fn finish(&mut self) -> Vec<String> {
         let unknown = std::mem::take(&mut self.file).into_iter();
         let mut mistakes: Vec<String> = unknown
             .map(|(name, (line, _))| {
@@ -158,7 +158,7 @@ impl<'a> Settings<'a> {
     }
 
     /// Renders the effective settings as a configuration file, with each one's source in a comment.
-    pub fn effective(&self) -> String {
+    pub(crate) fn effective(&self) -> String {
         let mut out = String::new();
         for (name, value, source) in &self.taken {
             let source = match source {

@@ -9,6 +9,6 @@
 pub mod clock;
 pub mod fs;
 pub mod net;
-pub mod out;
+pub(crate) mod out;
 pub mod rng;
-pub mod worker;
+pub(crate) mod worker;

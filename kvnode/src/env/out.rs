@@ -13,13 +13,13 @@ use anyhow::Context;
 /// Standard output has been closed by its reader.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output is closed")]
-pub struct Gone;
+pub(crate) struct Gone;
 
 /// Prints a line, ignoring a closed pipe. Use it for final or short output.
 ///
 /// # Errors
 /// On any other write error, such as a full disk.
-pub fn line(text: impl Display) -> anyhow::Result<()> {
+pub(crate) fn line(text: impl Display) -> anyhow::Result<()> {
     write(io::stdout().lock(), &text).map(|_| ())
 }
 
@@ -27,7 +27,7 @@ pub fn line(text: impl Display) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// [`Gone`] if the pipe is closed, in which case the caller should stop; otherwise as [`line()`].
-pub fn more(text: impl Display) -> anyhow::Result<()> {
+pub(crate) fn more(text: impl Display) -> anyhow::Result<()> {
     match write(io::stdout().lock(), &text)? {
         Reader::There => Ok(()),
         Reader::Gone => Err(Gone.into()),
@@ -35,7 +35,7 @@ pub fn more(text: impl Display) -> anyhow::Result<()> {
 }
 
 /// Prints a message to standard error, ignoring write errors.
-pub fn complain(text: impl Display) {
+pub(crate) fn complain(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 

@@ -41,7 +41,7 @@ const GRACE: Duration = Duration::from_secs(3);
 
 /// Why a node must not take part.
 #[derive(Debug, thiserror::Error)]
-pub enum BootstrapError {
+pub(crate) enum BootstrapError {
     /// The membership records a different data directory for this node.
     #[error(
         "{peer} knows {node} with a different data directory; this one is empty, so {node} has lost its votes and \
@@ -62,7 +62,7 @@ pub enum BootstrapError {
 ///
 /// # Errors
 /// When this node must not take part.
-pub async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
+pub(crate) async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
     let members = node.config().cluster.members().clone();
     let lowest = members.keys().next() == Some(node.id());
     let caller = node.caller();

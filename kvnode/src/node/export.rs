@@ -151,12 +151,6 @@ pub(crate) async fn serve<S: Service>(
         true => local(&service, clock::now() + timeout.min(STALL)).await,
         false => Err(RouteError::Unreachable("the node is not in this group".to_owned()).into()),
     };
-    // Send `Fenced` as `Unreachable`: the caller may run a release that cannot decode `Fenced`, and it shows only the
-    // message anyway.
-    let export = export.map_err(|error| match error {
-        ExportError::Route(RouteError::Fenced(why)) => RouteError::Unreachable(why).into(),
-        error => error,
-    });
     send(&mut stream, &export.as_ref().map(|export| &export.head)).await?;
     if let Ok(mut export) = export {
         while let Some(piece) = export.pieces.recv().await {

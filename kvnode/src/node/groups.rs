@@ -2,10 +2,6 @@
 //!
 //! The calls use the Raft port and its TLS, under a protocol number of their own. A version without sharding is
 //! recognised by refusing that number while accepting the usual one.
-//!
-//! Calls and responses end with a field that release 5551782 lacks. That is compatible, because the release ignores any
-//! bytes after a message. A call without the field comes from that release, so the response must use only variants that
-//! the release can decode.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::error::RouteError;
 use super::read::{Entries, Freshness, Read, Scan};
@@ -45,15 +41,15 @@ pub(crate) struct Call {
     pub(crate) group: GroupId,
     pub(crate) timeout: Duration,
     pub(crate) request: GroupRequest,
-    #[serde(deserialize_with = "trailing")]
+    /// `None` in a probe of the connection.
     pub(crate) extension: Option<Extension>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Extension {
-    /// The caller can decode [`GroupReply::Page`] and [`RouteError::Fenced`].
+    /// An ordinary call.
     Plain,
-    /// Like `Plain`, but the caller also requests a [`Report`]. Holds the version of the caller's table.
+    /// The caller also requests a [`Report`]. Holds the version of the caller's table.
     Survey(TableVersion),
 }
 
@@ -69,11 +65,6 @@ pub(crate) struct Report {
     pub(crate) incarnations: BTreeSet<u64>,
     /// If the node leads the source group of a move: the id of the move that last failed, and the error.
     pub(crate) move_failure: Option<(u64, String)>,
-}
-
-/// Decodes an optional last field. Returns `None` if an older sender has left it out.
-fn trailing<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
-    Ok(Option::deserialize(from).unwrap_or(None))
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -97,7 +88,8 @@ pub(crate) enum GroupReply {
     Status(Box<GroupStatus>),
     Write(Applied),
     Get(Read<Option<Versioned>>),
-    Scan(Box<Read<Entries>>),
+    /// Never sent. It keeps the numbers of the variants after it.
+    Reserved,
     /// The response to [`GroupRequest::Changes`]; `None` if some of the changes are no longer kept.
     Changes(Option<GroupChanges>),
     /// A scan's page, and a revision from which a watch can still follow this group.
@@ -108,7 +100,6 @@ pub(crate) enum GroupReply {
 pub(crate) struct Response {
     pub(crate) leader: Option<NodeId>,
     pub(crate) result: Result<GroupReply, RouteError>,
-    #[serde(deserialize_with = "trailing")]
     pub(crate) report: Option<Report>,
 }
 
@@ -207,14 +198,13 @@ impl Groups {
         })
     }
 
-    /// Asks all members of a group for their reports, and returns the outcomes in the order of the members. A member of
-    /// release 5551782 responds without one.
+    /// Asks all members of a group for their reports, and returns the outcomes in the order of the members.
     pub(crate) async fn survey(
         &self,
         group: &Group,
         table: TableVersion,
         deadline: Instant,
-    ) -> Vec<Result<Option<Report>, String>> {
+    ) -> Vec<Result<Report, String>> {
         let remote = &self.remote(group.id);
         let calls = group.members.iter().map(|(id, peer)| async move {
             let call = Call {
@@ -224,7 +214,7 @@ impl Groups {
                 extension: Some(Extension::Survey(table)),
             };
             match clock::until(deadline, remote.links.call(id, peer, call)).await {
-                Ok(Ok(response)) => Ok(response.report),
+                Ok(Ok(response)) => response.report.ok_or_else(|| format!("{id} sent no report")),
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err(format!("{id} does not respond at {}", peer.raft)),
             }
@@ -328,24 +318,21 @@ fn is_local(error: &RouteError) -> bool {
 mod tests {
     use super::*;
 
-    /// The old messages are modelled as tuples, which are encoded like structs with the same fields.
+    /// The bytes are those of protocol 6: nodes of different versions exchange them during a rolling upgrade.
     #[test]
-    fn calls_and_responses_are_understood_across_release_5551782() {
-        type OldCall = (GroupId, Duration, GroupRequest);
-        type OldResponse = (Option<NodeId>, Result<GroupReply, RouteError>);
-        let old: OldCall = (7, TIMEOUT, GroupRequest::Status);
-        let mut call: Call = postcard::from_bytes(&postcard::to_stdvec(&old).unwrap()).unwrap();
-        assert!(call.group == 7 && call.extension.is_none());
-        call.extension = Some(Extension::Survey(Table::new(1, Members::new()).version()));
-        let bytes = postcard::to_stdvec(&call).unwrap();
-        let old: OldCall = postcard::from_bytes(&bytes).unwrap();
-        assert!(matches!(old, (7, TIMEOUT, GroupRequest::Status)));
-        assert!(postcard::from_bytes::<Call>(&bytes).unwrap().extension.is_some());
-
-        let old: OldResponse = (None, Ok(GroupReply::Pong));
-        let response: Response = postcard::from_bytes(&postcard::to_stdvec(&old).unwrap()).unwrap();
-        assert!(matches!(response.result, Ok(GroupReply::Pong)) && response.report.is_none());
-        let old: OldResponse = postcard::from_bytes(&postcard::to_stdvec(&response).unwrap()).unwrap();
-        assert!(matches!(old, (None, Ok(GroupReply::Pong))));
+    fn calls_and_responses_keep_their_encoding() {
+        let call = Call {
+            group: 7,
+            timeout: TIMEOUT,
+            request: GroupRequest::Status,
+            extension: Some(Extension::Plain),
+        };
+        assert_eq!(postcard::to_stdvec(&call).unwrap(), [7, 1, 0, 1, 1, 0]);
+        let response = Response {
+            leader: None,
+            result: Ok(GroupReply::Changes(None)),
+            report: None,
+        };
+        assert_eq!(postcard::to_stdvec(&response).unwrap(), [0, 0, 5, 0, 0]);
     }
 }

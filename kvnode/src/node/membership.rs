@@ -38,7 +38,7 @@ const POLL: Duration = Duration::from_millis(10);
 ///
 /// # Errors
 /// [`AdminError`] says whether anything may have been done.
-pub async fn request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
+pub(crate) async fn request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
     let until = clock::now() + node.config().deadline;
     let mut half_way = None;
     loop {
@@ -85,7 +85,7 @@ async fn try_request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
 ///
 /// # Errors
 /// [`AdminError`] says whether anything may have been done.
-pub async fn carry_out(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
+pub(crate) async fn carry_out(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
     match admin {
         Admin::Add {
             id,
@@ -365,7 +365,7 @@ async fn transfer(node: &Arc<Node>, to: Option<NodeId>) -> Result<(), AdminError
 }
 
 /// The most up-to-date of the other voters that respond.
-pub async fn successor(node: &Arc<Node>) -> Option<NodeId> {
+pub(crate) async fn successor(node: &Arc<Node>) -> Option<NodeId> {
     let answering = answering(node, &voters(node)).await;
     let progress = node.metrics().replication?;
     answering
@@ -389,7 +389,7 @@ pub(crate) fn located(node: &Node, id: &NodeId, recorded: &Peer) -> Peer {
 }
 
 /// The members that vote.
-pub fn voters(node: &Arc<Node>) -> BTreeSet<NodeId> {
+pub(crate) fn voters(node: &Arc<Node>) -> BTreeSet<NodeId> {
     let metrics = node.raft().server_metrics();
     let metrics = metrics.borrow_watched();
     metrics.membership_config.membership().voter_ids().collect()
@@ -428,7 +428,7 @@ async fn answering(node: &Arc<Node>, members: &BTreeSet<NodeId>) -> BTreeSet<Nod
 }
 
 /// The time since each member last responded to this leader; empty on other nodes.
-pub fn silence(node: &Arc<Node>) -> BTreeMap<NodeId, Option<Duration>> {
+pub(crate) fn silence(node: &Arc<Node>) -> BTreeMap<NodeId, Option<Duration>> {
     let metrics = node.metrics();
     let heard = metrics.heartbeat.unwrap_or_default();
     heard

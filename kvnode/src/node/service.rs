@@ -21,7 +21,7 @@ use crate::rpc::message::{Proof, Refusal, Reply, Request};
 use crate::state::command::{Applied, Command};
 
 /// Pause before asking again when no leader is known or it did not answer.
-pub const RETRY: Duration = Duration::from_millis(10);
+pub(crate) const RETRY: Duration = Duration::from_millis(10);
 
 /// The operations that serve clients and other nodes.
 pub trait Service: Sized + Send + Sync + 'static {
@@ -256,7 +256,7 @@ pub enum ReadError {
 }
 
 /// How long one confirmation may take before it is tried again.
-pub const CONFIRM: Duration = Duration::from_millis(500);
+pub(crate) const CONFIRM: Duration = Duration::from_millis(500);
 
 /// Batches linearizable reads onto shared confirmations of leadership.
 ///
@@ -335,7 +335,7 @@ async fn rounds<S: Service>(service: Arc<S>) {
 ///
 /// # Errors
 /// When no leader is known, or it cannot confirm it.
-pub async fn confirm<S: Service>(service: &Arc<S>, proof: Proof) -> Result<u64, ReadError> {
+pub(crate) async fn confirm<S: Service>(service: &Arc<S>, proof: Proof) -> Result<u64, ReadError> {
     let node = service.node();
     let leader = node.leader_in_reach().ok_or(ReadError::NoLeader)?;
     let answer = if leader == *node.id() {

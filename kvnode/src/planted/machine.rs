@@ -20,7 +20,7 @@ use crate::state::{Changes, State};
 const SKIP: u64 = 64;
 
 /// Rules that misbehave.
-pub struct PlantedRules {
+pub(super) struct PlantedRules {
     node: NodeId,
     bugs: Bugs,
     inner: Mutex<Inner>,
@@ -36,7 +36,7 @@ struct Inner {
 
 impl PlantedRules {
     /// A node's rules with these bugs.
-    pub fn new(node: NodeId, bugs: Bugs) -> PlantedRules {
+    pub(super) fn new(node: NodeId, bugs: Bugs) -> PlantedRules {
         PlantedRules {
             node,
             bugs,

@@ -5,9 +5,9 @@
 //! - [`machine`]: applying commands and taking snapshots;
 //! - [`storage`]: writing and recovering the log.
 
-pub mod machine;
-pub mod service;
-pub mod storage;
+mod machine;
+mod service;
+mod storage;
 
 use std::sync::Arc;
 

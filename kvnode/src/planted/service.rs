@@ -20,7 +20,7 @@ use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn}
 const LEASE: Duration = Duration::from_secs(10);
 
 /// A node that misbehaves.
-pub struct Planted {
+pub(super) struct Planted {
     node: Arc<Node>,
     bugs: Bugs,
     confirmed: Mutex<Option<Instant>>,
@@ -28,7 +28,7 @@ pub struct Planted {
 
 impl Planted {
     /// The node, with these bugs.
-    pub fn new(node: Arc<Node>, bugs: Bugs) -> Planted {
+    pub(super) fn new(node: Arc<Node>, bugs: Bugs) -> Planted {
         Planted {
             node,
             bugs,

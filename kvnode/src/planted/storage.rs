@@ -15,13 +15,13 @@ const DROPPED: usize = 8;
 const LONGEST: usize = 1 << 24;
 
 /// Log hooks that lose votes or entries.
-pub struct PlantedKeeping {
+pub(super) struct PlantedKeeping {
     bugs: Bugs,
 }
 
 impl PlantedKeeping {
     /// Creates the hooks with these bugs.
-    pub fn new(bugs: Bugs) -> PlantedKeeping {
+    pub(super) fn new(bugs: Bugs) -> PlantedKeeping {
         PlantedKeeping { bugs }
     }
 }
@@ -45,13 +45,13 @@ impl LogHooks for PlantedKeeping {
 
 /// A disk on which the log is not synced, or whose torn batches are patched up.
 #[derive(Clone)]
-pub struct PlantedDisk {
+pub(super) struct PlantedDisk {
     bugs: Bugs,
 }
 
 impl PlantedDisk {
     /// Creates the disk with these bugs.
-    pub fn new(bugs: Bugs) -> PlantedDisk {
+    pub(super) fn new(bugs: Bugs) -> PlantedDisk {
         PlantedDisk { bugs }
     }
 
@@ -63,7 +63,7 @@ impl PlantedDisk {
 }
 
 /// An open file on a [`PlantedDisk`].
-pub struct PlantedFile {
+pub(super) struct PlantedFile {
     file: Box<dyn DiskFile>,
     syncs: bool,
 }

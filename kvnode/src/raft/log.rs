@@ -496,6 +496,7 @@ impl Queued for Writer {
         }
     }
 
+    #[cfg(feature = "simulation")]
     fn catch_up(&mut self) {
         while let Ok(job) = self.jobs.next(Some(Duration::ZERO)) {
             let written = self.write(job);

@@ -47,7 +47,7 @@ struct Inner {
 
 /// The result of applying the log up to some entry.
 #[derive(Default)]
-pub struct Replica {
+pub(crate) struct Replica {
     /// That entry's id, and the membership at that point.
     pub meta: SnapshotMeta,
     /// The keys.
@@ -56,7 +56,13 @@ pub struct Replica {
 
 impl Replica {
     /// Applies the next entry and returns its outcome.
-    pub fn apply(&mut self, entry: Entry, place: Place, rules: &dyn Rules, changes: &mut Changes) -> Outcome {
+    pub(crate) fn apply(
+        &mut self,
+        entry: Entry,
+        place: Place,
+        rules: &dyn Rules,
+        changes: &mut Changes,
+    ) -> Outcome {
         let (id, index) = (entry.log_id, entry.log_id.index);
         self.meta.last_log_id = Some(id);
         match entry.payload {

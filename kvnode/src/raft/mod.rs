@@ -15,14 +15,14 @@
 //! - `startup` starts openraft.
 
 pub(crate) mod codec;
-pub mod data_dir;
-pub(crate) mod hooks;
+pub(crate) mod data_dir;
+pub mod hooks;
 pub mod log;
-pub mod machine;
+pub(crate) mod machine;
 #[cfg(test)]
 mod mem_disk;
 pub(crate) mod proposals;
-pub mod queue;
+pub(crate) mod queue;
 pub mod snapshot;
 pub(crate) mod startup;
 pub mod wal;

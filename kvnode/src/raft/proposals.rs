@@ -40,11 +40,11 @@ const TURNS: usize = 16;
 const MAX_DELAY: Duration = Duration::from_millis(20);
 
 /// The result of a proposal.
-pub type Answer = Result<WriteResponse<TypeConfig>, Refused>;
+pub(crate) type Answer = Result<WriteResponse<TypeConfig>, Refused>;
 
 /// Why a command was not applied, or not to this node's knowledge.
 #[derive(Debug)]
-pub enum Refused {
+pub(crate) enum Refused {
     /// Raft returned an error.
     Write(ClientWriteError<TypeConfig>),
     /// Consensus has stopped on this node.
@@ -52,7 +52,7 @@ pub enum Refused {
 }
 
 /// Submits commands to Raft in batches.
-pub struct Proposals {
+pub(crate) struct Proposals {
     raft: Raft,
     gate: Arc<Mutex<Gate>>,
 }
@@ -76,7 +76,7 @@ struct Waiter {
 
 impl Proposals {
     /// Creates a batcher for this Raft instance.
-    pub fn new(raft: Raft) -> Proposals {
+    pub(crate) fn new(raft: Raft) -> Proposals {
         Proposals {
             raft,
             gate: Arc::default(),
@@ -88,7 +88,7 @@ impl Proposals {
     ///
     /// # Errors
     /// [`Refused`] says whether the command may still be applied.
-    pub async fn propose(&self, command: Command, room: OwnedSemaphorePermit) -> Answer {
+    pub(crate) async fn propose(&self, command: Command, room: OwnedSemaphorePermit) -> Answer {
         let (answer, answered) = oneshot::channel();
         let group = {
             let mut gate = self.gate.lock();

@@ -17,7 +17,7 @@ use parking_lot::{Condvar, Mutex};
 
 /// Whether the writer is woken for a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Haste {
+pub(crate) enum Haste {
     /// Urgent: wake the writer now.
     Presses,
     /// Not urgent: wait for the next urgent job.
@@ -26,7 +26,7 @@ pub enum Haste {
 
 /// Why no job was received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Nothing {
+pub(crate) enum Nothing {
     /// No urgent job arrived in time.
     Yet,
     /// All senders are gone, and the queue is empty.
@@ -35,7 +35,7 @@ pub enum Nothing {
 
 /// The writer has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ended;
+pub(crate) struct Ended;
 
 struct Shared<T> {
     queue: Mutex<Queue<T>>,
@@ -59,16 +59,16 @@ impl<T> Queue<T> {
 }
 
 /// The sending half. All clones count as one sender.
-pub struct Sender<T>(Arc<Only<T>>);
+pub(crate) struct Sender<T>(Arc<Only<T>>);
 
 /// Shared by all clones of a sender, so that dropping the last one closes the queue.
 struct Only<T>(Arc<Shared<T>>);
 
 /// The receiving half.
-pub struct Receiver<T>(Arc<Shared<T>>);
+pub(crate) struct Receiver<T>(Arc<Shared<T>>);
 
 /// An empty queue.
-pub fn queue<T>() -> (Sender<T>, Receiver<T>) {
+pub(crate) fn queue<T>() -> (Sender<T>, Receiver<T>) {
     let queue = Queue {
         jobs: VecDeque::new(),
         pressing: 0,
@@ -93,7 +93,7 @@ impl<T> Sender<T> {
     ///
     /// # Errors
     /// If the receiver has been dropped.
-    pub fn send(&self, job: T, haste: Haste) -> Result<(), Ended> {
+    pub(crate) fn send(&self, job: T, haste: Haste) -> Result<(), Ended> {
         let shared = &self.0.0;
         {
             let mut queue = shared.queue.lock();
@@ -122,7 +122,7 @@ impl<T> Receiver<T> {
     ///
     /// # Errors
     /// [`Nothing`] says whether there may be another.
-    pub fn next(&self, limit: Option<Duration>) -> Result<T, Nothing> {
+    pub(crate) fn next(&self, limit: Option<Duration>) -> Result<T, Nothing> {
         let mut queue = self.0.queue.lock();
         loop {
             if queue.pressing > 0 {
@@ -144,7 +144,7 @@ impl<T> Receiver<T> {
     }
 
     /// Returns the oldest job without waiting.
-    pub fn waiting(&self) -> Option<T> {
+    pub(crate) fn waiting(&self) -> Option<T> {
         self.0.queue.lock().pop()
     }
 }

@@ -34,7 +34,7 @@ use crate::env::fs::{Disk, DiskFile, LEAVING, is_full};
 use crate::state::RULES;
 use crate::state::command::Operation;
 
-pub mod batch;
+pub(crate) mod batch;
 
 use batch::{HEAD, Salt};
 
@@ -47,9 +47,6 @@ const RESERVE_BYTES: u64 = 1 << 20;
 const HEADROOM_BYTES: u64 = 1 << 20;
 /// The size in bytes at which a batch counts as large. No space is preallocated for a large batch.
 const LARGE_BYTES: u64 = 128 << 10;
-/// The maximum size of a batch, in bytes.
-pub const MAX_BATCH_BYTES: usize = 64 << 20;
-
 /// One change to the log's persistent state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Record {

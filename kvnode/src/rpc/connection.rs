@@ -43,7 +43,7 @@ const MANY_LATE: u32 = 25;
 
 /// How to treat the reply to an abandoned call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Late {
+pub(crate) enum Late {
     /// Discard it. The next call waits for it first.
     Useless,
     /// Discard it. The next call does not wait for it.
@@ -53,7 +53,7 @@ pub enum Late {
 }
 
 /// A reusable connection to one peer; see the module documentation.
-pub struct Line {
+pub(crate) struct Line {
     caller: Caller,
     to: NodeId,
     peer: Peer,
@@ -84,7 +84,7 @@ impl Drop for BackgroundCall {
 
 impl Line {
     /// A line that is not open yet.
-    pub fn new(caller: Caller, to: NodeId, peer: Peer) -> Line {
+    pub(crate) fn new(caller: Caller, to: NodeId, peer: Peer) -> Line {
         Line {
             caller,
             to,
@@ -101,7 +101,7 @@ impl Line {
     ///
     /// # Errors
     /// When the connection breaks; whether the request took effect is then unknown.
-    pub async fn call(&mut self, request: &Request, limit: Duration) -> io::Result<Reply> {
+    pub(crate) async fn call(&mut self, request: &Request, limit: Duration) -> io::Result<Reply> {
         if let Some(mut asked) = self.given_up.take() {
             self.idle
                 .extend(finished(&mut asked).await.map(|(connection, _)| connection));
@@ -124,7 +124,7 @@ impl Line {
     ///
     /// # Errors
     /// When the connection breaks; whether the request took effect is then unknown.
-    pub async fn ask(&mut self, request: Request, limit: Duration, late: Late) -> io::Result<Reply> {
+    pub(crate) async fn ask(&mut self, request: Request, limit: Duration, late: Late) -> io::Result<Reply> {
         let question = (late == Late::Serves).then(|| postcard::to_stdvec(&request).expect("it encodes"));
         if late == Late::Overtaken {
             self.overtake().await;

@@ -36,8 +36,6 @@ pub struct Caller {
 pub struct Connection {
     stream: BufReader<Stream>,
     next: u64,
-    /// The random number in the other side's data directory.
-    pub incarnation: u64,
 }
 
 /// A node responded to the handshake, and refused it. This travels inside an `io::Error`.
@@ -108,11 +106,7 @@ impl Caller {
             stream.write_all(&bytes).await?;
             stream.flush().await?;
             match frame::read_within(&mut stream, frame::MAX_GREETING_BYTES).await? {
-                Some(Welcome::Ready { incarnation }) => Ok(Connection {
-                    stream,
-                    next: 0,
-                    incarnation,
-                }),
+                Some(Welcome::Ready { .. }) => Ok(Connection { stream, next: 0 }),
                 Some(Welcome::Refused(why)) => Err(io::Error::other(Refusal { by: to.clone(), why })),
                 None => Err(io::ErrorKind::UnexpectedEof.into()),
             }

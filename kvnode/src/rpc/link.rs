@@ -54,7 +54,7 @@ pub enum LinkError {
 }
 
 /// The requests of a protocol.
-pub trait Message: Serialize + Send + 'static {
+pub(crate) trait Message: Serialize + Send + 'static {
     /// The type of the reply.
     type Reply: DeserializeOwned + Send + 'static;
 
@@ -78,10 +78,10 @@ impl Message for Request {
 }
 
 /// The links to the members of this node's group.
-pub type Links = Multiplexer<Request>;
+pub(crate) type Links = Multiplexer<Request>;
 
 /// The links to a set of peers.
-pub struct Multiplexer<M: Message> {
+pub(crate) struct Multiplexer<M: Message> {
     caller: Caller,
     open: Mutex<BTreeMap<NodeId, Link<M>>>,
 }
@@ -100,7 +100,7 @@ type Waiting<R> = Arc<Mutex<BTreeMap<u64, oneshot::Sender<Result<R, LinkError>>>
 
 impl<M: Message> Multiplexer<M> {
     /// Links that call as `caller`.
-    pub fn new(caller: Caller) -> Self {
+    pub(crate) fn new(caller: Caller) -> Self {
         Multiplexer {
             caller,
             open: Mutex::default(),
@@ -112,7 +112,7 @@ impl<M: Message> Multiplexer<M> {
     /// # Errors
     /// [`LinkError`] says whether the request may have been executed. Dropping the future does not cancel the
     /// request.
-    pub async fn call(&self, to: &NodeId, peer: &Peer, request: M) -> Result<M::Reply, LinkError> {
+    pub(crate) async fn call(&self, to: &NodeId, peer: &Peer, request: M) -> Result<M::Reply, LinkError> {
         let (answer, reply) = oneshot::channel();
         let not_sent = |why: &str| LinkError::NotSent {
             to: to.clone(),

@@ -14,12 +14,12 @@
 //! The server side is `api::peer`.
 
 mod codec;
-pub mod connection;
+pub(crate) mod connection;
 pub(crate) mod dial;
 pub mod frame;
-pub mod link;
+pub(crate) mod link;
 pub mod message;
 pub(crate) mod network;
-pub mod piggyback;
+pub(crate) mod piggyback;
 mod reachability;
-pub mod request_id;
+pub(crate) mod request_id;

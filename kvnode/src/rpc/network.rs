@@ -32,9 +32,9 @@ use crate::raft::{Snapshot, TypeConfig, Vote};
 
 /// The timeout after which both sides consider a heartbeat's connection dead. openraft itself counts only
 /// replies that arrive within one interval.
-pub const HEARTBEAT: Duration = Duration::from_millis(250);
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 /// The timeout for one batch of entries. It is what detects a silent link.
-pub const APPEND: Duration = Duration::from_millis(1000);
+pub(crate) const APPEND: Duration = Duration::from_millis(1000);
 /// The maximum number of times that this timeout is doubled, for large batches on a slow link.
 const MOST_DOUBLED: u32 = 5;
 /// The batch size in bytes below which a timeout is not attributed to a slow link.
@@ -50,7 +50,7 @@ const SNAPSHOT_CHUNK: usize = 256 << 10;
 
 /// Makes openraft's clients.
 #[derive(Clone)]
-pub struct Network {
+pub(crate) struct Network {
     caller: Caller,
     log: LogStore,
     ballots: Ballots,
@@ -62,7 +62,7 @@ type Ballots = Arc<Mutex<BTreeMap<NodeId, (Peer, Arc<tokio::sync::Mutex<Line>>)>
 
 impl Network {
     /// Clients that call as `caller`, and send what `log` holds.
-    pub fn new(caller: Caller, log: LogStore) -> Network {
+    pub(crate) fn new(caller: Caller, log: LogStore) -> Network {
         Network {
             caller,
             log,
@@ -72,7 +72,7 @@ impl Network {
 }
 
 /// One of openraft's clients: to one peer, for one purpose, one call at a time.
-pub struct Client {
+pub(crate) struct Client {
     line: Line,
     log: LogStore,
     /// The number of times that the append timeout has been doubled after large batches timed out.

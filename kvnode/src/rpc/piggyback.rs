@@ -23,7 +23,7 @@ const DELAY: Duration = Duration::from_millis(1);
 
 /// Filters a stream of requests, dropping commit-only ones that the next request supersedes. The first is
 /// sent at once, since it may be a heartbeat or a probe of the follower's log.
-pub fn in_company<S>(
+pub(crate) fn in_company<S>(
     requests: S,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static
 where

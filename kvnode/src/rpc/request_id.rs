@@ -50,12 +50,12 @@ impl Tags {
 }
 
 /// Runs `future` with `tag` as its request id.
-pub fn tagged<F: Future>(tag: Arc<str>, future: F) -> impl Future<Output = F::Output> {
+pub(crate) fn tagged<F: Future>(tag: Arc<str>, future: F) -> impl Future<Output = F::Output> {
     TAG.scope(tag, future)
 }
 
 /// The id of the request that this task serves, if any.
-pub fn current() -> Option<Arc<str>> {
+pub(crate) fn current() -> Option<Arc<str>> {
     TAG.try_with(Clone::clone).ok()
 }
 

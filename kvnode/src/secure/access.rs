@@ -12,7 +12,7 @@ use crate::env::net;
 
 /// The files and the token, as flags or variables give them.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub struct AccessArgs {
+pub(crate) struct AccessArgs {
     /// CA certificates that verify the nodes (PEM).
     #[arg(long, env = "KVNODE_CACERT", value_name = "FILE")]
     cacert: Option<PathBuf>,
@@ -29,7 +29,7 @@ pub struct AccessArgs {
 
 /// Which nodes are asked, and what they are shown.
 #[derive(Debug, Clone, clap::Args)]
-pub struct NodesArgs {
+pub(crate) struct NodesArgs {
     /// Comma-separated node URLs, tried in order.
     #[arg(
         long,
@@ -54,7 +54,7 @@ impl AccessArgs {
     ///
     /// # Errors
     /// [`SecureError`] names the one that cannot be used.
-    pub fn read(&self) -> Result<Access, SecureError> {
+    pub(crate) fn read(&self) -> Result<Access, SecureError> {
         let identity = match (&self.cert, &self.key) {
             (Some(cert), Some(key)) => Some(Identity::read(&IdentityFiles {
                 cert: cert.clone(),
@@ -100,7 +100,7 @@ impl Access {
 }
 
 /// `HOST:PORT` of an address with or without its scheme.
-pub fn address(url: &str) -> &str {
+pub(crate) fn address(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.split('/').next().unwrap_or(rest)
 }

@@ -10,8 +10,8 @@
 //! - [`stream`] is a connection, encrypted or not;
 //! - [`access`] holds the credentials of the client and the tools.
 
-pub mod access;
-pub mod keyring;
+pub(crate) mod access;
+pub(crate) mod keyring;
 pub mod pem;
 pub mod stream;
 pub mod tokens;

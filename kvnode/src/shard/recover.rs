@@ -178,15 +178,13 @@ async fn check_version(node: &Node, group: &Group, table: &Table) -> Result<bool
         .await;
     let mut is_fenced = false;
     for (id, outcome) in group.members.keys().zip(outcomes) {
-        let problem = match outcome {
-            Ok(Some(report)) => {
-                is_fenced |= report.fenced.is_some();
-                continue;
-            }
-            Ok(None) => format!("{id} runs a version that cannot recover a group: upgrade it first"),
-            Err(why) => format!("{why}; its version is unknown, so start it or remove it first"),
-        };
-        return Err(RouteError::refused(format!("{}: {problem}", group.name)));
+        let report = outcome.map_err(|why| {
+            RouteError::refused(format!(
+                "{}: {why}; the version of {id} is unknown, so start it or remove it first",
+                group.name
+            ))
+        })?;
+        is_fenced |= report.fenced.is_some();
     }
     Ok(is_fenced)
 }
@@ -222,12 +220,7 @@ impl<'t> Loss<'t> {
             ),
         );
         let mut statuses: Vec<_> = table.groups.iter().zip(statuses).collect();
-        // Check the statuses as well as the reports, because a member of an older release returns a status but no
-        // report.
-        let has_quorum = statuses
-            .iter()
-            .any(|(group, status)| group.id == lost.id && status.is_ok());
-        if has_quorum || reports.iter().any(|report| report.fenced.is_none()) {
+        if reports.iter().any(|report| report.fenced.is_none()) {
             return Err(RouteError::refused(format!(
                 "nodes of {} are still running: stop them first. Their directories may hold newer data than a backup \
                  (`kvnode backup --from-dir`), and `remove-group` keeps the keys of a group that works",

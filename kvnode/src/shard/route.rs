@@ -137,7 +137,6 @@ pub(crate) async fn scan<S: Service>(
             let reply = group::call(service, group, &request, deadline);
             reply.map(move |reply| match reply {
                 Ok(GroupReply::Page(page, watchable_from)) => Ok(Some((group, *page, watchable_from))),
-                Ok(GroupReply::Scan(page)) => Ok(Some((group, *page, 0))),
                 Ok(_) => Err(unexpected()),
                 Err(error) if owns(group) => Err(error),
                 Err(_) => Ok(None),

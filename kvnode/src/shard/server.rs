@@ -62,10 +62,9 @@ pub(crate) async fn serve<S: Service>(
 async fn respond<S: Service>(service: &Arc<S>, call: Call) -> Response {
     let node = service.node();
     let result = execute(service, &call, clock::now() + call.timeout.min(MAX_TIMEOUT)).await;
-    let (result, report) = match call.extension {
-        None => (for_release_5551782(result), None),
-        Some(Extension::Plain) => (result, None),
-        Some(Extension::Survey(table)) => (result, Some(survey::report(node, table))),
+    let report = match call.extension {
+        Some(Extension::Survey(table)) => Some(survey::report(node, table)),
+        Some(Extension::Plain) | None => None,
     };
     let leader = node.leader();
     Response {
@@ -98,13 +97,4 @@ async fn execute<S: Service>(
         group::admit(node, &call.request, deadline).await?;
     }
     group::serve(service, &call.request, deadline).await
-}
-
-/// Converts a result to the closest one that a caller running release 5551782 can decode.
-fn for_release_5551782(result: Result<GroupReply, RouteError>) -> Result<GroupReply, RouteError> {
-    match result {
-        Ok(GroupReply::Page(page, _)) => Ok(GroupReply::Scan(page)),
-        Err(RouteError::Fenced(why)) => Err(RouteError::Unreachable(why)),
-        result => result,
-    }
 }

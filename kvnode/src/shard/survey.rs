@@ -84,7 +84,7 @@ pub(super) async fn reports(node: &Node, group: &Group, table: &Table, limit: Du
         .groups()
         .survey(group, table.version(), clock::now() + limit)
         .await;
-    let reports = outcomes.into_iter().flatten().flatten();
+    let reports = outcomes.into_iter().flatten();
     reports
         .filter(|report| report.shard.is_some_and(|(id, _)| id == group.id))
         .collect()

@@ -1,9 +1,8 @@
 //! The log entries of sharding, and their results.
 //!
-//! [`Command`] and [`Outcome`] are released types that cannot gain variants. So sharding encodes its data in values
-//! that no client can produce: a command as a write to the empty key, a rejection as a read of version 0, and a
-//! revision as a repeated outcome from term 0. A cluster that is never sharded has none of these, and so keeps the
-//! released formats.
+//! In the log and on the wire, sharding encodes its data in values of [`Command`] and [`Outcome`] that no client can
+//! produce: a command as a write to the empty key, a rejection as a read of version 0, and a revision as a repeated
+//! outcome from term 0. A cluster that is never sharded has none of these.
 
 use std::sync::Arc;
 
@@ -19,9 +18,6 @@ use super::table::{Edit, GroupId, Table};
 const MAGIC: &str = "shard1:";
 
 /// A command that changes what a group owns or knows. Repeating one does no harm.
-///
-/// If release 5551782 cannot decode a command, it applies the entry as a client's write. So `Thaw`, `Adopt`, and the
-/// edits `Replace` and `Discard` may be proposed only if no member runs that release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Control {
     /// Join the table's cluster as the group with this id. The first group keeps its keys; any other must have none.

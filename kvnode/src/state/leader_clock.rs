@@ -19,11 +19,11 @@ use crate::env::clock::Instant;
 
 /// The most that the clock advances between two readings. A leader reads it far more often, and one that was
 /// paused for this long has lost its leadership.
-pub const MAX_STEP: Duration = Duration::from_secs(1);
+pub(crate) const MAX_STEP: Duration = Duration::from_secs(1);
 
 /// The clock of the term in which this node leads.
 #[derive(Debug, Default)]
-pub struct LeaderClock {
+pub(crate) struct LeaderClock {
     last: Option<Look>,
 }
 
@@ -38,7 +38,7 @@ impl LeaderClock {
     /// The time at `now` for the leader of `term`, whose replicated clock is at `replicated_ms`. Read `now`
     /// while holding the lock on this clock: two readings applied out of order would count the time between
     /// them twice.
-    pub fn read(&mut self, term: u64, replicated_ms: u64, now: Instant) -> u64 {
+    pub(crate) fn read(&mut self, term: u64, replicated_ms: u64, now: Instant) -> u64 {
         let replicated = Duration::from_millis(replicated_ms);
         let shown = match &self.last {
             Some(last) if last.term == term => {

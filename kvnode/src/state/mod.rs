@@ -10,7 +10,7 @@
 //!   the key as absent, whether or not an entry has removed it yet.
 
 pub(crate) mod change_log;
-pub(crate) mod command;
+pub mod command;
 pub(crate) mod control;
 pub(crate) mod expired_sessions;
 pub(crate) mod leader_clock;
@@ -18,11 +18,6 @@ pub mod sessions;
 pub(crate) mod shard;
 pub(crate) mod slots;
 pub(crate) mod table;
-
-/// The released path of `expired_sessions`. `compat` cannot add a path below a module that still exists.
-pub mod departed {
-    pub use super::expired_sessions::*;
-}
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -36,7 +31,6 @@ use crate::state::command::{
 };
 use control::{Control, Rejection};
 use sessions::Sessions;
-pub use shard::Layout;
 use shard::Shard;
 
 /// The memory overhead of a key in bytes, beyond the key and value themselves. A million 8-byte keys take 323

@@ -137,13 +137,8 @@ impl Sessions {
     }
 
     /// How many answers are kept.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.answers.len()
-    }
-
-    /// Whether nothing is kept.
-    pub fn is_empty(&self) -> bool {
-        self.answers.is_empty()
     }
 
     /// A hash of all that is remembered.

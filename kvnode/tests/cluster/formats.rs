@@ -8,14 +8,14 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
-use kvnode::cluster::{NodeId, Peer};
-use kvnode::command::{Applied, Command, Expected, Operation, Outcome, RequestId, Txn, Versioned};
-use kvnode::peer::message::{Admin, AdminError, Hello, Proof, Refusal, Reply, Request, Standing, Welcome};
+use kvnode::config::cluster::{NodeId, Peer};
 use kvnode::raft::log::Room;
 use kvnode::raft::snapshot::{self, SnapshotFile};
 use kvnode::raft::wal::Record;
 use kvnode::raft::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
+use kvnode::rpc::message::{Admin, AdminError, Hello, Proof, Refusal, Reply, Request, Standing, Welcome};
 use kvnode::state::State;
+use kvnode::state::command::{Applied, Command, Expected, Operation, Outcome, RequestId, Txn, Versioned};
 use kvnode::state::sessions::Sessions;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
@@ -293,7 +293,7 @@ fn snapshot_line() -> String {
 #[test]
 fn messages_records_and_snapshots_have_the_bytes_of_the_release() {
     let hello = Hello {
-        protocol: kvnode::peer::message::PROTOCOL,
+        protocol: kvnode::rpc::message::PROTOCOL,
         cluster: "ordeal".into(),
         from: id("n1"),
         to: id("n2"),

@@ -1,8 +1,8 @@
 //! Reads at `level=lease`.
 
-use kvnode::peer::frame;
-use kvnode::peer::message::{Reply, Request};
 use kvnode::raft::{LogId, Vote};
+use kvnode::rpc::frame;
+use kvnode::rpc::message::{Reply, Request};
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use kvnode::command::{Command, Operation};
 use kvnode::env::{clock, net};
-use kvnode::peer::frame;
-use kvnode::peer::message::{Hello, PROTOCOL, Reply, Request, Welcome};
+use kvnode::rpc::frame;
+use kvnode::rpc::message::{Hello, PROTOCOL, Reply, Request, Welcome};
 use kvnode::secure::pem::{self, Identity, IdentityFiles};
 use kvnode::secure::stream::Stream;
+use kvnode::state::command::{Command, Operation};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -225,7 +225,7 @@ fn whoever_is_no_member_of_this_cluster_is_refused_with_a_reason() {
         block_on(async { greet(&mut plain(to).await, &hello).await })
     };
     // A name that parsing would refuse can still be put into a frame.
-    let outside: kvnode::cluster::NodeId = postcard::from_bytes(b"\x07../../x").unwrap();
+    let outside: kvnode::config::cluster::NodeId = postcard::from_bytes(b"\x07../../x").unwrap();
     type Change<'a> = &'a dyn Fn(&mut Hello);
     let cases: [(Change<'_>, &str); 5] = [
         (&|hello| hello.protocol += 1, "the caller uses protocol"),

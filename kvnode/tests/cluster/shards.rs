@@ -7,10 +7,10 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
-use kvnode::command::Operation;
-use kvnode::peer::frame;
-use kvnode::peer::message::{Hello, Request, Welcome};
+use kvnode::rpc::frame;
+use kvnode::rpc::message::{Hello, Request, Welcome};
 use kvnode::secure::tokens::{Role, fresh};
+use kvnode::state::command::Operation;
 use serde_json::{Value, json};
 
 use crate::certs::{Authority, write};
@@ -568,7 +568,7 @@ fn little_of_a_busy_slot_is_left_to_copy_when_it_freezes() {
 /// Has a single node propose a sharding entry with this text, as a peer would.
 pub(crate) fn propose_control(cluster: &Cluster, text: &str) {
     let (key, value, ttl_ms) = ("".into(), text.into(), None);
-    let command = kvnode::command::Command::new(Operation::Set { key, value, ttl_ms });
+    let command = kvnode::state::command::Command::new(Operation::Set { key, value, ttl_ms });
     block_on(async {
         let mut stream = plain(cluster.raft(1)).await;
         greet(&mut stream, &hello("ordeal", "n1"))

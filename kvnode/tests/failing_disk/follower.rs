@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kvnode::env::{clock, fs, net};
-use kvnode::peer::frame;
-use kvnode::peer::message::{Hello, PROTOCOL, Reply, Request, Welcome};
 use kvnode::raft::{Entry, LogId, SnapshotMeta, Vote, snapshot};
+use kvnode::rpc::frame;
+use kvnode::rpc::message::{Hello, PROTOCOL, Reply, Request, Welcome};
 use kvnode::state::State;
 use kvnode::state::sessions::Sessions;
 use openraft::entry::RaftEntry;

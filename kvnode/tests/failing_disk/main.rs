@@ -15,11 +15,11 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use clap::{CommandFactory, FromArgMatches, ValueEnum};
-use kvnode::cli::Cli;
+use clap::{Args, FromArgMatches, ValueEnum};
+use kvnode::cli::NodeArgs;
 use kvnode::env::fs;
+use kvnode::raft::hooks::Seams;
 use kvnode::run::End;
-use kvnode::seams::Seams;
 use libtest_mimic::{Arguments, Trial};
 
 use disk::{FailingDisk, Failure, HANGS};
@@ -73,9 +73,9 @@ fn main() -> ExitCode {
 
 fn node(disk: FailingDisk, flags: Vec<String>) -> ExitCode {
     let flags = std::iter::once("kvnode".to_owned()).chain(flags);
-    let matches = Cli::command().get_matches_from(flags);
-    let cli = Cli::from_arg_matches(&matches).expect("flags of a node");
-    let plan = cli.node.plan(&matches).expect("settings of a node");
+    let matches = NodeArgs::augment_args(clap::Command::new("kvnode")).get_matches_from(flags);
+    let node = NodeArgs::from_arg_matches(&matches).expect("flags of a node");
+    let plan = node.plan(&matches).expect("settings of a node");
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
         .with_ansi(false)

@@ -7,12 +7,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
-use clap::{CommandFactory, FromArgMatches};
+use clap::{Args, FromArgMatches};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1;
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
-use kvnode::cli::Cli;
+use kvnode::cli::NodeArgs;
 use kvnode::config::Config;
 use kvnode::env::rng::{random_u64, seeded};
 use kvnode::env::{clock, net};
@@ -169,9 +169,9 @@ fn config(node: &str, group: &[&str], data: &Path, bugs: &[&str]) -> Config {
         "20",
     ];
     words.extend(bugs.iter().flat_map(|bug| ["--bug", bug]));
-    let matches = Cli::command().get_matches_from(words);
-    let cli = Cli::from_arg_matches(&matches).expect("flags of a node");
-    cli.node.plan(&matches).expect("settings that fit").config
+    let matches = NodeArgs::augment_args(clap::Command::new("kvnode")).get_matches_from(words);
+    let node = NodeArgs::from_arg_matches(&matches).expect("flags of a node");
+    node.plan(&matches).expect("settings that fit").config
 }
 
 /// A fault that the simulation can inject.

@@ -16,7 +16,7 @@ use super::role;
 use crate::node::body_budget::{Intake, MAX_HELD_BYTES};
 
 /// The size in bytes up to which a request or response body counts as small.
-pub const SHORT_BYTES: usize = 4 << 10;
+pub(crate) const SHORT_BYTES: usize = 4 << 10;
 
 /// A request body, which counts against the budget until it is dropped.
 #[derive(Debug)]

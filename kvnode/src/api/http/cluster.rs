@@ -27,7 +27,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
 /// `/status`
-pub fn status(node: &Arc<Node>) -> Reply {
+pub(crate) fn status(node: &Arc<Node>) -> Reply {
     let metrics = node.metrics();
     let (applied, digest, keys) = node
         .machine()
@@ -91,7 +91,7 @@ fn nodes(node: &Arc<Node>) -> Vec<Value> {
 }
 
 /// `/cluster/members`
-pub async fn members<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+pub(crate) async fn members<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET, Method::POST], "GET, POST")?;
     let node = ask.service.node();
     if ask.parts.method != Method::POST {
@@ -117,7 +117,7 @@ pub async fn members<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 }
 
 /// `/cluster/members/:id`
-pub async fn remove<S: Service>(ask: &Ask<'_, S>, id: &str) -> Result<Reply, Failure> {
+pub(crate) async fn remove<S: Service>(ask: &Ask<'_, S>, id: &str) -> Result<Reply, Failure> {
     ask.only(&[Method::DELETE], "DELETE")?;
     let mut fields = ask.fields(&["force", "forward"])?;
     let id = id
@@ -129,7 +129,7 @@ pub async fn remove<S: Service>(ask: &Ask<'_, S>, id: &str) -> Result<Reply, Fai
 }
 
 /// `/cluster/transfer`
-pub async fn transfer<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+pub(crate) async fn transfer<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::POST], "POST")?;
     let mut fields = ask.fields(&["to", "forward"])?;
     let to = named(&mut fields, "to")?;
@@ -138,7 +138,7 @@ pub async fn transfer<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 }
 
 /// `/cluster/snapshot`: writes a snapshot on this node.
-pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+pub(crate) async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::POST], "POST")?;
     let node = ask.service.node();
     let wanted = node.machine().look(crate::state::State::applied);
@@ -165,7 +165,7 @@ pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 }
 
 /// `/cluster/backup`: a group's state, no older than the request, as a snapshot. By default it is this node's group.
-pub async fn backup<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+pub(crate) async fn backup<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(&["group", "deadline_ms"])?;
     let (_, deadline) = ask.deadline(&mut fields)?;

@@ -19,7 +19,7 @@ pub(crate) const MAX_DEADLINE_MS: u64 = 60_000;
 const MAX_CLIENT_BYTES: usize = 128;
 
 /// A fully received request.
-pub struct Ask<'a, S> {
+pub(crate) struct Ask<'a, S> {
     /// The service that handles it.
     pub service: &'a Arc<S>,
     /// The method, URI and headers.
@@ -33,7 +33,7 @@ impl<S: Service> Ask<'_, S> {
     ///
     /// # Errors
     /// 405, listing the allowed methods.
-    pub fn only(&self, methods: &[Method], allow: &'static str) -> Result<(), Failure> {
+    pub(crate) fn only(&self, methods: &[Method], allow: &'static str) -> Result<(), Failure> {
         let method = if self.parts.method == Method::HEAD {
             &Method::GET
         } else {
@@ -50,7 +50,7 @@ impl<S: Service> Ask<'_, S> {
     ///
     /// # Errors
     /// 400, naming the part that is invalid.
-    pub fn fields(&self, names: &[&str]) -> Result<Fields, Failure> {
+    pub(crate) fn fields(&self, names: &[&str]) -> Result<Fields, Failure> {
         let body = if self.parts.method == Method::POST {
             &self.body[..]
         } else {
@@ -68,7 +68,7 @@ impl<S: Service> Ask<'_, S> {
     ///
     /// # Errors
     /// 400 if `deadline_ms` is invalid.
-    pub fn deadline(&self, fields: &mut Fields) -> Result<(Duration, Instant), Failure> {
+    pub(crate) fn deadline(&self, fields: &mut Fields) -> Result<(Duration, Instant), Failure> {
         let limit = match fields.number("deadline_ms")? {
             None => self.service.node().config().deadline,
             Some(0) => return Err(Failure::bad_request("'deadline_ms' must be at least 1")),
@@ -81,7 +81,7 @@ impl<S: Service> Ask<'_, S> {
     ///
     /// # Errors
     /// 307 with the leader's address, or 503 if no leader is known.
-    pub fn redirect(&self, fields: &mut Fields) -> Result<(), Failure> {
+    pub(crate) fn redirect(&self, fields: &mut Fields) -> Result<(), Failure> {
         let node = self.service.node();
         if fields.flag("forward", true)? || node.is_leader() {
             return Ok(());
@@ -111,7 +111,7 @@ impl<S: Service> Ask<'_, S> {
     ///
     /// # Errors
     /// 400 if the header is malformed.
-    pub fn request_id(&self) -> Result<Option<RequestId>, Failure> {
+    pub(crate) fn request_id(&self) -> Result<Option<RequestId>, Failure> {
         idempotency_key(&self.parts.headers)
     }
 }

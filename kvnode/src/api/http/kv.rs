@@ -22,18 +22,18 @@ use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn,
 pub(super) const LONG_BYTES: usize = 64 << 10;
 
 /// A write route: the fields that it accepts, and the function that builds its operation from them.
-pub struct WriteRoute {
+pub(crate) struct WriteRoute {
     fields: &'static [&'static str],
     operation: fn(&mut Fields) -> Result<Operation, Failure>,
 }
 
 /// `/set`
-pub const SET: WriteRoute = WriteRoute {
+pub(crate) const SET: WriteRoute = WriteRoute {
     fields: &["key", "value", "ttl_ms", "deadline_ms", "forward"],
     operation: set,
 };
 /// `/cas`
-pub const CAS: WriteRoute = WriteRoute {
+pub(crate) const CAS: WriteRoute = WriteRoute {
     fields: &[
         "key",
         "value",
@@ -45,23 +45,23 @@ pub const CAS: WriteRoute = WriteRoute {
     operation: cas,
 };
 /// `/append`
-pub const APPEND: WriteRoute = WriteRoute {
+pub(crate) const APPEND: WriteRoute = WriteRoute {
     fields: &["key", "value", "deadline_ms", "forward"],
     operation: append,
 };
 /// `/delete`
-pub const DELETE: WriteRoute = WriteRoute {
+pub(crate) const DELETE: WriteRoute = WriteRoute {
     fields: &["key", "deadline_ms", "forward"],
     operation: delete,
 };
 /// `/txn`
-pub const TXN: WriteRoute = WriteRoute {
+pub(crate) const TXN: WriteRoute = WriteRoute {
     fields: &["compare", "then", "else", "deadline_ms", "forward"],
     operation: txn,
 };
 
 /// Handles a write request.
-pub async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Reply, Failure> {
+pub(crate) async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Reply, Failure> {
     // HEAD is normally treated as GET, but a client that sends HEAD does not intend to write.
     if ask.parts.method == Method::HEAD {
         return Err(Failure::method("GET, POST"));
@@ -219,7 +219,7 @@ fn step_json(step: &Outcome, index: u64) -> Value {
 const GET_FIELDS: &[&str] = &["key", "level", "raw", "min_index", "deadline_ms", "forward"];
 
 /// `/get`
-pub async fn get<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+pub(crate) async fn get<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(GET_FIELDS)?;
     let key = fields.key()?;
@@ -298,7 +298,7 @@ fn read_options<S: Service>(ask: &Ask<'_, S>, fields: &mut Fields) -> Result<Rea
 }
 
 /// `/scan`
-pub async fn scan<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+pub(crate) async fn scan<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(&[
         "prefix",
@@ -348,7 +348,7 @@ fn listed<S: Serializer>(entries: &[(Arc<str>, Versioned)], serializer: S) -> Re
 }
 
 /// `/kvraft/:key`
-pub async fn kvraft<S: Service>(ask: &Ask<'_, S>, key: &str) -> Result<Reply, Failure> {
+pub(crate) async fn kvraft<S: Service>(ask: &Ask<'_, S>, key: &str) -> Result<Reply, Failure> {
     ask.only(&[Method::GET, Method::POST, Method::DELETE], "GET, POST, DELETE")?;
     let key = checked_key(&percent_decoded(key)?)?;
     if matches!(ask.parts.method, Method::GET | Method::HEAD) {

@@ -6,17 +6,17 @@
 //! - `request` parses and validates a query string or JSON body;
 //! - `reply` builds responses, including errors with their code and outcome.
 
-pub mod body;
+pub(crate) mod body;
 pub(crate) mod body_limits;
-pub mod cluster;
+pub(crate) mod cluster;
 pub(crate) mod context;
-pub mod kv;
+pub(crate) mod kv;
 pub(crate) mod operations;
-pub mod reply;
-pub mod request;
-pub mod role;
+pub(crate) mod reply;
+pub(crate) mod request;
+pub(crate) mod role;
 pub(crate) mod routes;
 pub(crate) mod server;
 mod shards;
-pub mod timeouts;
-pub mod watch;
+pub(crate) mod timeouts;
+pub(crate) mod watch;

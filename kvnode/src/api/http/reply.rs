@@ -14,7 +14,7 @@ use crate::node::service::{ReadError, WriteError};
 use crate::state::control::Rejection;
 
 /// A response ready to be sent.
-pub type Reply = Response<Body>;
+pub(crate) type Reply = Response<Body>;
 
 /// Whether a failed request took effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -184,20 +184,20 @@ impl From<Failure> for Reply {
 }
 
 /// Adds headers with the term and log index that the response reflects.
-pub fn at(mut reply: Reply, term: u64, index: u64) -> Reply {
+pub(crate) fn at(mut reply: Reply, term: u64, index: u64) -> Reply {
     reply.headers_mut().insert("x-ordeal-term", term.into());
     reply.headers_mut().insert("x-ordeal-index", index.into());
     reply
 }
 
 /// Builds a JSON response.
-pub fn json_reply(status: StatusCode, body: &impl Serialize) -> Reply {
+pub(crate) fn json_reply(status: StatusCode, body: &impl Serialize) -> Reply {
     let bytes = serde_json::to_vec(body).expect("answers encode");
     typed(status, "application/json", bytes)
 }
 
 /// Builds a response with the given content type.
-pub fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Reply {
+pub(crate) fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Reply {
     let mut reply = Response::new(Body::Whole(Some(body.into())));
     *reply.status_mut() = status;
     reply

@@ -15,11 +15,11 @@ use crate::state::command::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
 /// The largest number accepted, far above any realistic log index. Beyond it, `serde_json` no longer parses
 /// numbers such as `5.0` exactly.
-pub const MAX_NUMBER: u64 = 900_000_000_000_000;
+pub(crate) const MAX_NUMBER: u64 = 900_000_000_000_000;
 
 /// Maximum body size in bytes. A 1 MiB value can grow sixfold when every character is escaped, so no valid
 /// request is larger.
-pub const MAX_BODY_BYTES: usize = 8 << 20;
+pub(crate) const MAX_BODY_BYTES: usize = 8 << 20;
 
 /// Maximum number of JSON values in a body, including nested ones. Valid requests have far fewer, but an 8
 /// MiB body could hold millions, and each takes time on the worker thread.
@@ -27,7 +27,7 @@ const MAX_VALUES: usize = 8192;
 
 /// The named fields of a request, from its query and its body.
 #[derive(Debug, Default)]
-pub struct Fields {
+pub(crate) struct Fields {
     fields: BTreeMap<String, Value>,
 }
 
@@ -37,7 +37,7 @@ impl Fields {
     ///
     /// # Errors
     /// 400, naming the part that is invalid.
-    pub fn parse(query: Option<&str>, body: &[u8], names: &[&str]) -> Result<Fields, Failure> {
+    pub(crate) fn parse(query: Option<&str>, body: &[u8], names: &[&str]) -> Result<Fields, Failure> {
         let mut fields = Fields::default();
         for (name, value) in pairs(query.unwrap_or("")) {
             fields.add(query_decoded(name)?, Value::String(query_decoded(value)?), names)?;
@@ -81,7 +81,7 @@ impl Fields {
     ///
     /// # Errors
     /// 400 if the field is not a list of objects.
-    pub fn objects(&mut self, name: &str, names: &[&str]) -> Result<Vec<Fields>, Failure> {
+    pub(crate) fn objects(&mut self, name: &str, names: &[&str]) -> Result<Vec<Fields>, Failure> {
         let wrong = || Failure::bad_request(format!("the field '{name}' must be a list of objects"));
         let list = match self.fields.remove(name) {
             None => return Ok(Vec::new()),
@@ -116,17 +116,17 @@ impl Fields {
     }
 
     /// The name of a field that has not been taken yet, if any.
-    pub fn rest(&self) -> Option<&str> {
+    pub(crate) fn rest(&self) -> Option<&str> {
         self.fields.keys().next().map(String::as_str)
     }
 
     /// Whether the field was given at all.
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.fields.contains_key(name)
     }
 
     /// Whether the field was given as JSON `null`.
-    pub fn is_null(&self, name: &str) -> bool {
+    pub(crate) fn is_null(&self, name: &str) -> bool {
         self.fields.get(name) == Some(&Value::Null)
     }
 
@@ -134,7 +134,7 @@ impl Fields {
     ///
     /// # Errors
     /// 400 if it is not a string.
-    pub fn text(&mut self, name: &str) -> Result<Option<String>, Failure> {
+    pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>, Failure> {
         match self.fields.remove(name) {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
@@ -148,7 +148,7 @@ impl Fields {
     ///
     /// # Errors
     /// 400 if it is not an integer from 0 to [`MAX_NUMBER`].
-    pub fn number(&mut self, name: &str) -> Result<Option<u64>, Failure> {
+    pub(crate) fn number(&mut self, name: &str) -> Result<Option<u64>, Failure> {
         let Some(value) = self.fields.remove(name) else {
             return Ok(None);
         };
@@ -169,7 +169,7 @@ impl Fields {
     ///
     /// # Errors
     /// 400 if it is not a boolean.
-    pub fn flag(&mut self, name: &str, otherwise: bool) -> Result<bool, Failure> {
+    pub(crate) fn flag(&mut self, name: &str, otherwise: bool) -> Result<bool, Failure> {
         match self.fields.remove(name) {
             None => Ok(otherwise),
             Some(Value::Bool(flag)) => Ok(flag),
@@ -183,7 +183,7 @@ impl Fields {
     ///
     /// # Errors
     /// 400 if it is missing, 413 if it is too long.
-    pub fn key(&mut self) -> Result<Arc<str>, Failure> {
+    pub(crate) fn key(&mut self) -> Result<Arc<str>, Failure> {
         let key = self
             .text("key")?
             .ok_or_else(|| Failure::bad_request("the field 'key' is missing"))?;
@@ -194,7 +194,7 @@ impl Fields {
     ///
     /// # Errors
     /// 400 if it is missing, 413 if it is too long.
-    pub fn value(&mut self) -> Result<Arc<str>, Failure> {
+    pub(crate) fn value(&mut self) -> Result<Arc<str>, Failure> {
         let value = self
             .text("value")?
             .ok_or_else(|| Failure::bad_request("the field 'value' is missing"))?;
@@ -212,7 +212,7 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
 ///
 /// # Errors
 /// 400 when it is empty, 413 when it is too long.
-pub fn checked_key(key: &str) -> Result<Arc<str>, Failure> {
+pub(crate) fn checked_key(key: &str) -> Result<Arc<str>, Failure> {
     match key.len() {
         0 => Err(Failure::bad_request("the key is empty")),
         1..=MAX_KEY_BYTES => Ok(Arc::from(key)),
@@ -226,7 +226,7 @@ pub fn checked_key(key: &str) -> Result<Arc<str>, Failure> {
 ///
 /// # Errors
 /// 413 when it is too long.
-pub fn checked_value(value: &str) -> Result<Arc<str>, Failure> {
+pub(crate) fn checked_value(value: &str) -> Result<Arc<str>, Failure> {
     match value.len() {
         0..=MAX_VALUE_BYTES => Ok(Arc::from(value)),
         length => Err(Failure::too_large(format!(
@@ -250,7 +250,7 @@ fn whole(value: &Value) -> Option<u64> {
 ///
 /// # Errors
 /// As [`percent_decoded`].
-pub fn query_decoded(text: &str) -> Result<String, Failure> {
+pub(crate) fn query_decoded(text: &str) -> Result<String, Failure> {
     if text.contains('+') {
         percent_decoded(&text.replace('+', " "))
     } else {
@@ -262,7 +262,7 @@ pub fn query_decoded(text: &str) -> Result<String, Failure> {
 ///
 /// # Errors
 /// 400 for an invalid escape or invalid UTF-8. Lossy decoding would produce a different key.
-pub fn percent_decoded(text: &str) -> Result<String, Failure> {
+pub(crate) fn percent_decoded(text: &str) -> Result<String, Failure> {
     if !text.contains('%') {
         return Ok(text.to_owned());
     }

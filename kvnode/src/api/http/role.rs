@@ -11,12 +11,12 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
 /// Whether a path needs no token. Such paths reveal nothing about the data.
-pub fn is_open(path: &str) -> bool {
+pub(crate) fn is_open(path: &str) -> bool {
     matches!(path, "/health" | "/ready" | "/openapi.json")
 }
 
 /// Whether a GET on this path writes.
-pub fn writes(path: &str) -> bool {
+pub(crate) fn writes(path: &str) -> bool {
     needed(&Method::GET, path) == Some(Role::Write)
 }
 
@@ -38,7 +38,12 @@ fn needed(method: &Method, path: &str) -> Option<Role> {
 ///
 /// # Errors
 /// 401 if the token is missing or unknown, 403 if its role is insufficient.
-pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap) -> Result<(), Failure> {
+pub(crate) fn admit(
+    keyring: &Keyring,
+    method: &Method,
+    path: &str,
+    headers: &HeaderMap,
+) -> Result<(), Failure> {
     let Some(needed) = needed(method, path) else {
         return Ok(());
     };

@@ -22,7 +22,7 @@ const READY: Duration = Duration::from_millis(500);
 const OPENAPI: &str = include_str!("openapi.json");
 
 /// Answers one request.
-pub async fn answer<S: Service>(service: &Arc<S>, parts: &Parts, body: &Bytes) -> Reply {
+pub(crate) async fn answer<S: Service>(service: &Arc<S>, parts: &Parts, body: &Bytes) -> Reply {
     let ask = Ask { service, parts, body };
     dispatch(&ask).await.unwrap_or_else(Reply::from)
 }

@@ -33,21 +33,21 @@ pub(crate) fn read_deadline(bytes: usize, timeout: Duration) -> Instant {
 
 /// The state of a connection, shared with its request handler.
 #[derive(Clone, Default)]
-pub struct Stage(Arc<AtomicU8>, Arc<Mutex<Option<(Instant, Untaken)>>>);
+pub(crate) struct Stage(Arc<AtomicU8>, Arc<Mutex<Option<(Instant, Untaken)>>>);
 
 impl Stage {
     /// Records that a request head has been read.
-    pub fn serve(&self) {
+    pub(crate) fn serve(&self) {
         self.0.store(SERVING, Ordering::Relaxed);
     }
 
     /// Records that the response is ready.
-    pub fn rest(&self) {
+    pub(crate) fn rest(&self) {
         self.0.store(IDLE, Ordering::Relaxed);
     }
 
     /// Records a large response, which the client must read within `timeout` plus an allowance for its size.
-    pub fn answers(&self, untaken: Untaken, bytes: usize, timeout: Duration) {
+    pub(crate) fn answers(&self, untaken: Untaken, bytes: usize, timeout: Duration) {
         *self.1.lock() = Some((read_deadline(bytes, timeout), untaken));
     }
 
@@ -65,7 +65,7 @@ impl Stage {
 
 /// The timeouts of a client connection.
 #[derive(Debug, Clone, Copy)]
-pub struct Patience {
+pub(crate) struct Patience {
     /// The maximum time between requests.
     pub idle: Duration,
     /// The maximum time for a whole request head to arrive, or for a write of the response to make progress.
@@ -73,7 +73,7 @@ pub struct Patience {
 }
 
 /// A stream that fails when its client is too slow.
-pub struct Paced<S> {
+pub(crate) struct Paced<S> {
     stream: S,
     stage: Stage,
     timeouts: Patience,
@@ -84,7 +84,7 @@ pub struct Paced<S> {
 
 impl<S> Paced<S> {
     /// Applies the timeouts to `stream`.
-    pub fn new(stream: S, stage: Stage, timeouts: Patience) -> Paced<S> {
+    pub(crate) fn new(stream: S, stage: Stage, timeouts: Patience) -> Paced<S> {
         Paced {
             stream,
             stage,

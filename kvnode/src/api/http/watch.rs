@@ -38,7 +38,7 @@ impl From<WatchError> for Failure {
 }
 
 /// Answers with a stream of events.
-pub async fn watch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+pub(crate) async fn watch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(&["key", "prefix", "from"])?;
     let keys = match (fields.text("key")?, fields.text("prefix")?) {
@@ -104,8 +104,7 @@ fn final_event(error: WatchError, after: u64) -> String {
         code, message, fate, ..
     } = error.into();
     let data = json!({ "error": code, "message": message, "outcome": fate });
-    // The optional space after `data:` is left out on purpose. With it, the first release's client would print this
-    // error as a change.
+    // Without the optional space after `data:`, a script that reads `data: ` lines does not take this for a change.
     format!("event: error\nid: {after}\ndata:{data}\n\n")
 }
 

@@ -2,14 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::{Args, FromArgMatches};
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use tokio::sync::watch;
 
 use super::*;
 use crate::api::peer;
-use crate::cli::Cli;
+use crate::cli::NodeArgs;
 use crate::env::fs::RealDisk;
 use crate::env::net;
 use crate::node::service::Service;
@@ -185,9 +185,9 @@ async fn started(id: &NodeId, cluster: &str, data: &std::path::Path) -> Arc<Node
         "--election-max-ms",
         "4000",
     ];
-    let matches = Cli::command().get_matches_from(flags);
-    let cli = Cli::from_arg_matches(&matches).expect("flags");
-    let config = cli.node.plan(&matches).expect("settings").config;
+    let matches = NodeArgs::augment_args(clap::Command::new("kvnode")).get_matches_from(flags);
+    let cli = NodeArgs::from_arg_matches(&matches).expect("flags");
+    let config = cli.plan(&matches).expect("settings").config;
     let seams = Seams::default();
     let data = DataDir::open(&config, Arc::new(RealDisk), seams.keeping).expect("a directory");
     let keyring = Keyring::read(SecureFiles::default(), "").expect("nothing to read");

@@ -10,21 +10,21 @@ const UNSALTED: &[u8; 8] = b"KVWAL1\n\0";
 /// Bytes before the first batch.
 const BEGINNING: usize = 20;
 /// Length, checksum and number of a batch.
-pub const HEAD: usize = 16;
+pub(crate) const HEAD: usize = 16;
 
 /// A per-file salt for the checksums. Without it, a client could write a value that looks like a batch, and a
 /// torn write before it would be mistaken for damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Salt(Option<[u8; 8]>);
+pub(crate) struct Salt(Option<[u8; 8]>);
 
 impl Salt {
     /// A random salt.
-    pub fn fresh() -> Salt {
+    pub(crate) fn fresh() -> Salt {
         Salt(Some(random_u64().to_le_bytes()))
     }
 
     /// The checksum of these bytes.
-    pub fn sum(self, bytes: &[u8]) -> u32 {
+    pub(crate) fn sum(self, bytes: &[u8]) -> u32 {
         let mut sum = crc32fast::Hasher::new();
         sum.update(self.0.as_ref().map_or(&[][..], |salt| &salt[..]));
         sum.update(bytes);
@@ -32,7 +32,7 @@ impl Salt {
     }
 
     /// The header of a file with this salt.
-    pub fn beginning(self) -> Vec<u8> {
+    pub(crate) fn beginning(self) -> Vec<u8> {
         let Some(salt) = self.0 else {
             return UNSALTED.to_vec();
         };
@@ -42,7 +42,7 @@ impl Salt {
     }
 
     /// A file's salt and the offset of its first batch; `None` if its header is unreadable.
-    pub fn of(file: &[u8]) -> Option<(Salt, usize)> {
+    pub(crate) fn of(file: &[u8]) -> Option<(Salt, usize)> {
         if file.starts_with(UNSALTED) {
             return Some((Salt(None), UNSALTED.len()));
         }
@@ -53,7 +53,7 @@ impl Salt {
     /// Whether a file with an unreadable header holds no more than that header and the first batch, which are
     /// written together. If so, a crash interrupted its creation and nothing was lost. `next` is that batch's
     /// number.
-    pub fn was_just_begun(file: &[u8], next: u64) -> bool {
+    pub(crate) fn was_just_begun(file: &[u8], next: u64) -> bool {
         let used = file
             .iter()
             .rposition(|byte| *byte != 0)
@@ -67,7 +67,7 @@ impl Salt {
 }
 
 /// Encodes a batch.
-pub fn encode(number: u64, records: &[Record], salt: Salt) -> Vec<u8> {
+pub(crate) fn encode(number: u64, records: &[Record], salt: Salt) -> Vec<u8> {
     let mut bytes = vec![0; HEAD];
     bytes[8..].copy_from_slice(&number.to_le_bytes());
     for record in records {
@@ -80,7 +80,7 @@ pub fn encode(number: u64, records: &[Record], salt: Salt) -> Vec<u8> {
 }
 
 /// The number and the records of the batch at `offset`, if a whole one is there.
-pub fn read(bytes: &[u8], offset: usize, salt: Salt) -> Option<(u64, &[u8])> {
+pub(crate) fn read(bytes: &[u8], offset: usize, salt: Salt) -> Option<(u64, &[u8])> {
     let head = bytes.get(offset..offset + HEAD)?;
     let length = u32::from_le_bytes(head[..4].try_into().ok()?) as usize;
     let sum = u32::from_le_bytes(head[4..8].try_into().ok()?);
@@ -92,7 +92,7 @@ pub fn read(bytes: &[u8], offset: usize, salt: Salt) -> Option<(u64, &[u8])> {
 
 /// Finds the first intact batch from `offset` on with a number above `torn`. Such a batch proves that the
 /// earlier ones were synced.
-pub fn find(bytes: &[u8], offset: usize, torn: u64, salt: Salt) -> Option<usize> {
+pub(crate) fn find(bytes: &[u8], offset: usize, torn: u64, salt: Salt) -> Option<usize> {
     // Batch numbers are consecutive, so offsets with an implausible number are skipped without computing a
     // checksum.
     let plausible = |at: &usize| {

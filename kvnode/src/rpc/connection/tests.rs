@@ -2,13 +2,13 @@
 
 use std::sync::atomic::AtomicUsize;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::{Args, FromArgMatches};
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::sync::{Mutex, mpsc};
 
 use super::*;
-use crate::cli::Cli;
+use crate::cli::NodeArgs;
 use crate::env::net;
 use crate::raft::Vote;
 use crate::rpc::frame;
@@ -117,9 +117,9 @@ fn caller() -> Caller {
         "--data-dir",
         "nowhere",
     ];
-    let matches = Cli::command().get_matches_from(flags);
-    let cli = Cli::from_arg_matches(&matches).expect("flags");
-    let config = cli.node.plan(&matches).expect("a plan").config;
+    let matches = NodeArgs::augment_args(clap::Command::new("kvnode")).get_matches_from(flags);
+    let cli = NodeArgs::from_arg_matches(&matches).expect("flags");
+    let config = cli.plan(&matches).expect("a plan").config;
     let keyring = Keyring::read(SecureFiles::default(), "").expect("nothing to read");
     Caller::new(&config, Arc::new(keyring))
 }
