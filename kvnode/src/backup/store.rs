@@ -14,7 +14,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 
 use super::{FORMAT, MANIFEST, Manifest, SHARDED_FORMAT, SNAPSHOT, is_id, s3};
-pub use crate::config::backup::StoreOptions;
+use crate::config::backup::StoreOptions;
 use crate::env::fs;
 
 /// An error from a backup location.
@@ -262,7 +262,7 @@ impl Store {
         Ok(listing)
     }
 
-    /// Removes a backup, starting with its manifest.
+    /// Removes a backup, starting with its manifest. Any other files in its folder are kept.
     ///
     /// # Errors
     /// If the store fails.
@@ -280,7 +280,7 @@ impl Store {
         let Some(folder) = self.folder.as_ref().filter(|_| is_id(id)) else {
             return Ok(());
         };
-        fs::remove_dir_all(&folder.join(id)).map_err(|error| StoreError::Refused {
+        remove_leftovers(&folder.join(id)).map_err(|error| StoreError::Refused {
             place: self.shown(id),
             why: error.to_string(),
         })
@@ -296,6 +296,19 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Removes the partial files of interrupted uploads, which the library names `NAME#NUMBER`, and then empty folders.
+fn remove_leftovers(folder: &std::path::Path) -> std::io::Result<()> {
+    for path in fs::list(folder).unwrap_or_default() {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        match name.split_once('#') {
+            Some((SNAPSHOT | MANIFEST, number)) if number.parse::<u64>().is_ok() => fs::remove(&path)?,
+            _ if path.is_dir() && !path.is_symlink() => remove_leftovers(&path)?,
+            _ => {}
+        }
+    }
+    fs::remove_empty_dir(folder)
 }
 
 impl StoreOptions {

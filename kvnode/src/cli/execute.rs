@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use clap_complete::Shell;
+use nix::sys::stat::{Mode, umask};
 use short_help::one_line;
 use tokio::runtime::Runtime;
 
@@ -27,6 +28,8 @@ const BROKEN: u8 = 255;
 /// The `kvnode` program: runs the node or the command in this process's arguments, and returns its exit code.
 #[must_use]
 pub fn main() -> ExitCode {
+    // Data directories, backups and temporary files hold the stored values.
+    umask(Mode::S_IRWXG | Mode::S_IRWXO);
     let matches = Arguments::command().try_get_matches();
     let (arguments, matches) =
         match matches.and_then(|matches| Ok((Arguments::from_arg_matches(&matches)?, matches))) {

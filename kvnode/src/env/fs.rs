@@ -265,7 +265,7 @@ pub fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
 /// # Errors
 /// If the write, an fsync or the rename fails.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let aside = path.with_extension("tmp");
+    let aside = path.with_extension("kvnode-tmp");
     let mut file = create(&aside)?;
     file.write_all(bytes)?;
     file.sync_all()?;
@@ -338,14 +338,30 @@ pub fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a directory with all that is in it; its absence is no error.
+/// Removes a directory if it is empty. It is no error if it is absent, or not empty.
 ///
 /// # Errors
-/// Anything but the directory's absence.
-pub fn remove_dir_all(path: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+/// Any other I/O error.
+pub fn remove_empty_dir(path: &Path) -> io::Result<()> {
+    match std::fs::remove_dir(path) {
+        Err(error)
+            if ![io::ErrorKind::NotFound, io::ErrorKind::DirectoryNotEmpty].contains(&error.kind()) =>
+        {
+            Err(error)
+        }
         _ => Ok(()),
+    }
+}
+
+/// Takes all access to `path` from other users.
+///
+/// # Errors
+/// Any I/O error, such as when `path` belongs to another user.
+pub fn make_private(path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+    match std::fs::metadata(path)?.permissions().mode() {
+        mode if mode & 0o077 == 0 => Ok(()),
+        mode => std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !0o077)),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wal::WalError;
 
 /// A marker file that exists while a backup is being restored into the directory.
-pub const RESTORING: &str = "restoring";
+pub(crate) const RESTORING: &str = "restoring";
 
 /// An open data directory.
 pub struct DataDir {
@@ -107,7 +107,7 @@ impl DataDirError {
 /// name is not mistaken for a missing field.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Owner {
+pub(crate) struct Owner {
     /// The node.
     pub node: String,
     /// Its cluster.
@@ -169,6 +169,12 @@ impl DataDir {
                 path: log.display().to_string(),
             });
         }
+        // An earlier version, or a copy, may have left these readable by all.
+        for folder in ["log", "snapshots"].map(|name| path.join(name)) {
+            if let Some(Err(error)) = known.map(|_| fs::make_private(&folder)) {
+                warn!(folder = %folder.display(), %error, "cannot make the folder private");
+            }
+        }
         let newest = snapshots.newest().map_err(|error| failed(path, error))?;
         let held = newest.as_ref().and_then(|(meta, _)| meta.last_log_id);
         let log = LogStore::open(disk, &log, held, keeping)?;
@@ -203,7 +209,7 @@ impl DataDir {
 
 /// A random incarnation number for a new directory. It has 53 bits, so that tools that parse JSON numbers as
 /// floats read it exactly.
-pub fn fresh_incarnation() -> u64 {
+pub(crate) fn fresh_incarnation() -> u64 {
     rng::random_u64() >> 11
 }
 
@@ -211,7 +217,7 @@ pub fn fresh_incarnation() -> u64 {
 ///
 /// # Errors
 /// [`DataDirError::NoSnapshot`] if it does not.
-pub fn check_snapshot(
+pub(crate) fn check_snapshot(
     directory: &Path,
     purged: Option<LogId>,
     held: Option<LogId>,
@@ -229,7 +235,7 @@ pub fn check_snapshot(
 ///
 /// # Errors
 /// [`DataDirError::Io`] and [`DataDirError::Damaged`].
-pub fn owner(directory: &Path) -> Result<Option<Owner>, DataDirError> {
+pub(crate) fn owner(directory: &Path) -> Result<Option<Owner>, DataDirError> {
     let file = directory.join("node.json");
     let path = file.display().to_string();
     let bytes = fs::read_if_there(&file).map_err(|error| DataDirError::Io {
@@ -246,7 +252,7 @@ pub fn owner(directory: &Path) -> Result<Option<Owner>, DataDirError> {
 ///
 /// # Errors
 /// [`DataDirError::Io`].
-pub fn write_owner(
+pub(crate) fn write_owner(
     directory: &Path,
     node: &str,
     cluster: &str,
@@ -271,7 +277,7 @@ pub fn write_owner(
 ///
 /// # Errors
 /// When it is another node's, or cannot be read.
-pub fn incarnation(config: &Config) -> Result<Option<u64>, DataDirError> {
+pub(crate) fn incarnation(config: &Config) -> Result<Option<u64>, DataDirError> {
     match owner(&config.data_dir)? {
         Some(owner) if owner.node != config.id.as_str() || owner.cluster != config.cluster_id => {
             Err(DataDirError::Foreign {

@@ -68,6 +68,33 @@ enum Block {
     AnswerSlots(Vec<(RequestId, Slot)>),
 }
 
+/// The snapshot that this node is writing.
+const BUILDING: &str = "building.tmp";
+
+/// Whether the file is named `snapshot-INDEX` plus `suffix`. Any other file, such as an operator's copy, is left alone.
+fn is_numbered(path: &Path, suffix: &str) -> bool {
+    let index = || {
+        path.file_name()?
+            .to_str()?
+            .strip_prefix("snapshot-")?
+            .strip_suffix(suffix)
+    };
+    index().is_some_and(|index| index.len() == 20 && index.parse::<u64>().is_ok())
+}
+
+/// Whether the file is a snapshot that a node was writing, receiving or removing.
+fn is_unfinished(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let incoming = || {
+        name.strip_prefix("incoming-")?
+            .strip_suffix(".tmp")?
+            .rsplit_once('-')
+    };
+    [BUILDING, fs::LEAVING].contains(&&*name)
+        || is_numbered(path, ".tmp")
+        || incoming().is_some_and(|(_, random)| random.len() == 16)
+}
+
 /// The directory that holds the snapshots of this node.
 #[derive(Clone)]
 pub struct SnapshotDir {
@@ -85,7 +112,7 @@ impl SnapshotDir {
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> io::Result<SnapshotDir> {
         disk.create_dir(path)?;
         for file in disk.list(path)? {
-            if file.extension().is_some_and(|extension| extension == "tmp") {
+            if is_unfinished(&file) {
                 disk.remove(&file)?;
             }
         }
@@ -108,7 +135,7 @@ impl SnapshotDir {
     /// Any I/O error.
     pub fn unfinished(&self) -> io::Result<u64> {
         let mut files = fs::list(&self.path)?;
-        files.retain(|path| path.extension().is_some_and(|extension| extension == "tmp"));
+        files.retain(|path| is_unfinished(path));
         let lengths = files.iter().filter_map(|path| fs::mark(path));
         Ok(lengths.map(|(_, length)| length).sum())
     }
@@ -143,7 +170,7 @@ impl SnapshotDir {
     /// # Errors
     /// Any I/O error. The older snapshots are then still there.
     pub fn save(&self, meta: &SnapshotMeta, state: &State) -> io::Result<SnapshotFile> {
-        let aside = self.path.join("building.tmp");
+        let aside = self.path.join(BUILDING);
         self.write(&aside, meta, state)
             .inspect_err(|_| drop(self.disk.remove(&aside)))?;
         self.adopt(&aside, state.applied())
@@ -189,7 +216,7 @@ impl SnapshotDir {
     /// Any I/O error.
     pub fn snapshots(&self) -> io::Result<Vec<SnapshotFile>> {
         let mut files = self.disk.list(&self.path)?;
-        files.retain(|path| path.extension().is_some_and(|extension| extension == "kv"));
+        files.retain(|path| is_numbered(path, ".kv"));
         Ok(files.into_iter().map(|path| SnapshotFile { path }).collect())
     }
 }

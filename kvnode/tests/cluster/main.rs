@@ -15,6 +15,7 @@ mod disk;
 mod durability;
 mod failover;
 mod features;
+mod files;
 mod formats;
 mod grpc;
 mod grpc_client;

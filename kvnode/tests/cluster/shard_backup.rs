@@ -73,7 +73,8 @@ fn a_backup_taken_during_a_rebalance_restores_every_key() {
     assert_eq!(everything(&first, 1), before);
     assert_eq!(everything(&second, 1), before);
 
-    kvnode::env::fs::remove_dir_all(&folder.path().join(&name).join("g2")).unwrap();
+    #[expect(clippy::disallowed_methods, reason = "the test damages a backup")]
+    std::fs::remove_dir_all(folder.path().join(&name).join("g2")).unwrap();
     let error = failed(&kvnode(&["backup", "verify", &backup], &[]), 255);
     assert!(error.contains("missing"), "{error}");
 }
