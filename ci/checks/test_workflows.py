@@ -2,6 +2,7 @@
 """Tests of rules for CI files that their schemas do not cover. ci/operations checks the schemas."""
 
 import re
+import subprocess
 import unittest
 from pathlib import Path
 
@@ -24,6 +25,14 @@ class Workflows(unittest.TestCase):
         """A variable may hold a branch such as release/1.0."""
         (key,) = re.findall(r"(?m)^ +key: (.*)$", (ROOT / "ci/gitlab.yml").read_text())
         self.assertRegex(key, r"^[\w-]+$")
+
+    def test_gitlab_template_overrides_no_variable_of_the_user(self):
+        """A job's variables take precedence over those at the top level of .gitlab-ci.yml."""
+        text = re.sub(r"(?m)^ *#.*\n", "", (ROOT / "ci/gitlab.yml").read_text())
+        self.assertEqual(re.findall(r"(?m)^ +(ORDEAL_\w+):", text), [])
+        (checkout,) = re.findall(r"checkout --quiet (.*)", text)
+        for env, commit in [({}, "main"), ({"ORDEAL_COMMIT": "v1"}, "v1")]:
+            self.assertEqual(subprocess.check_output(f"printf {checkout}", shell=True, env=env, text=True), commit)
 
 
 if __name__ == "__main__":
