@@ -11,9 +11,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use nemesis::NodeId;
-use nemesis::backend::lab::{self, Lab, LabOptions, NodeExtras, NodeSpec};
+use nemesis::backend::lab::{self, Lab, LabOptions, NodeSpec};
 use nemesis::disk::Image;
-use nemesis::disk::internal::can_leave;
 
 fn main() -> Result<()> {
     let handle = lab::enter()?;
@@ -21,28 +20,19 @@ fn main() -> Result<()> {
     let (folder, program) =
         (args.next().zip(args.next())).context("usage: disk_states FOLDER PROGRAM [ARGUMENT...]")?;
     let (folder, id) = (PathBuf::from(folder), NodeId::numbered(1));
-    let node = NodeSpec {
-        id: id.clone(),
-        program: program.into(),
-        args: args.collect(),
-        env: Vec::new(),
-        dir: folder.clone(),
-        data: folder.join("data"),
-        log: folder.join("node.log"),
-        forward: Vec::new(),
-    };
-    let mut extras = NodeExtras::default();
-    extras.record_limit = Some(1 << 30);
+    let program = lab::Launch::new(program.into(), args.collect(), Vec::new());
+    let mut node = NodeSpec::new(id.clone(), folder.clone(), program);
+    node.disk.record_limit = Some(1 << 30);
     let options = LabOptions {
         simulated_disks: true,
         ..LabOptions::default()
     };
     let listener = UnixListener::bind(folder.join("steps"))?;
-    let lab = Lab::start_with(handle, &options, vec![(node, extras)])?;
+    let lab = Lab::start(handle, &options, vec![node])?;
     let (socket, _) = listener.accept()?;
     let mut steps = Vec::new();
     for line in BufReader::new(&socket).lines() {
-        lab::internal::observe_maps(&lab);
+        lab.observe_maps();
         steps.push((Instant::now(), line?));
         (&socket).write_all(b".")?;
     }
@@ -54,7 +44,7 @@ fn main() -> Result<()> {
         for word in line.split_whitespace() {
             let agrees = match word {
                 "durable" => replay.choices().is_empty(),
-                state => can_leave(&replay, &Image::load(&folder.join(state), &[])?),
+                state => replay.can_leave(&Image::load(&folder.join(state), &[])?),
             };
             if !agrees {
                 println!("{step} {word}");

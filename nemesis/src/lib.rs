@@ -28,28 +28,29 @@
 
 pub mod backend;
 pub mod cli;
-mod compat;
 pub mod control;
 pub mod disk;
 pub mod fault;
 mod injector;
-#[doc(hidden)]
-pub mod internal;
 pub mod os;
 pub mod plan;
-mod symbols;
+pub mod symbols;
 
 pub use backend::{Backend, BackendError, Unsupported};
-pub use compat::*;
 pub use control::cluster_file::ClusterFile;
-pub use fault::duration::Span;
 pub use fault::grudge::{Direction, Shape};
 pub use fault::link::{Link, LinkMatrix};
 pub use fault::node::{NodeId, NodeState};
 pub use fault::record::{Applied, FaultId, Healed, Record, Status, Undone};
 pub use fault::target::Target;
-pub use fault::{Ability, Fault, FaultKind, FaultSpec};
+pub use fault::{Ability, FaultKind, FaultSpec};
+pub use injector::action::PendingAction;
+pub use injector::holds::ArmedHold;
+pub use injector::membership::Rejoin;
+pub use injector::supervisor::RestartPolicy;
 pub use injector::ticker::Ticker;
+pub use injector::versions::is_forced_stop;
 pub use injector::{Nemesis, NemesisError};
 pub use os::process_tree::ProcessTree;
-pub use plan::{FaultPlan, Plan, PlanOptions};
+pub use plan::FaultPlan;
+pub use units::Span;

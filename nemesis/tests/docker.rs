@@ -12,15 +12,16 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use nemesis::docker::{DockerBackend, DockerError};
-use nemesis::fault::{Ability, Fault};
-use nemesis::node::EndStatus;
-use nemesis::site::Site;
+use nemesis::backend::docker::{DockerBackend, DockerError};
+use nemesis::control::attach::Site;
+use nemesis::fault::node::EndStatus;
+use nemesis::fault::{Ability, FaultSpec};
 use nemesis::{Backend, Direction, Link, LinkMatrix, Nemesis, NodeId, NodeState};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use nemesis::fault::FaultKind;
 use node::ask;
 
 const PORT: u16 = 7000;
@@ -186,7 +187,7 @@ fn docker(args: &[&str]) -> Output {
     Command::new("docker").args(args).output().expect("docker runs")
 }
 
-fn fault(json: &str) -> Fault {
+fn fault(json: &str) -> FaultSpec {
     serde_json::from_str(json).expect("a fault")
 }
 
@@ -207,7 +208,7 @@ fn inject_until_killed(order: &str) -> ! {
         r#"{"fault":"links","from":"n1","to":"n2","link":{"loss":0.5}}"#,
     ];
     loop {
-        let applied = faults.map(|json| nemesis.apply(&fault(json)));
+        let applied = faults.map(|json| nemesis.inject(&fault(json), None));
         for applied in applied.into_iter().flatten().filter(|applied| !applied.over) {
             nemesis.undo(applied.id).expect("undoes");
         }
@@ -282,7 +283,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     if let Ok(order) = std::env::var(OWNER) {
         inject_until_killed(&order);
     }
-    nemesis::doctor::can_cut_containers().expect("the right to enter containers");
+    nemesis::backend::doctor::can_cut_containers().expect("the right to enter containers");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let cluster = Cluster::up(folder.path());
     cluster.wait_until_ready();
@@ -302,12 +303,12 @@ fn containers_are_cut_killed_paused_and_healed() {
     let mut nemesis = Nemesis::new(Box::new(backend), &journal, 1).expect("a nemesis");
 
     // A partition is visible to probes, to the nodes and in the iptables rules. Clients are unaffected.
-    let cut = Fault::Partition {
+    let cut = FaultSpec::from(FaultKind::Partition {
         shape: "n1,n2/n3,n4,n5".parse().expect("a shape"),
         direction: Direction::Both,
-    };
+    });
     let started = Instant::now();
-    let applied = nemesis.apply(&cut).expect("applies");
+    let applied = nemesis.inject(&cut, None).expect("applies");
     println!("partition applied and probed in {:?}", started.elapsed());
     assert!(applied.bit && applied.seen.len() == 12, "{applied:?}");
     assert_eq!(cluster.reach(1, 2), "n2");
@@ -317,7 +318,7 @@ fn containers_are_cut_killed_paused_and_healed() {
 
     // The partition is reapplied to a container that restarts with a new namespace.
     let killed = nemesis
-        .apply(&fault(r#"{"fault":"kill","target":"n1"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"n1"}"#), None)
         .expect("kills");
     assert!(killed.bit, "{killed:?}");
     let undone = nemesis.undo(killed.id).expect("starts it");
@@ -338,11 +339,11 @@ fn containers_are_cut_killed_paused_and_healed() {
     );
 
     // A one-way partition.
-    let out = Fault::Partition {
+    let out = FaultSpec::from(FaultKind::Partition {
         shape: "one n5".parse().expect("a shape"),
         direction: Direction::Out,
-    };
-    let applied = nemesis.apply(&out).expect("applies");
+    });
+    let applied = nemesis.inject(&out, None).expect("applies");
     assert!(applied.bit && applied.seen.len() == 4, "{applied:?}");
     assert_eq!(
         cluster.table(5).matches("-A ORDEAL -s").count(),
@@ -360,7 +361,7 @@ fn containers_are_cut_killed_paused_and_healed() {
         let bad = fault(&format!(
             r#"{{"fault":"links","from":"n1","to":"n2","link":{link}}}"#
         ));
-        match (nemesis.can_do(&bad), nemesis.apply(&bad)) {
+        match (nemesis.supports(&bad), nemesis.inject(&bad, None)) {
             (Ok(()), applied) => {
                 let applied = applied.expect("applies");
                 assert!(applied.bit, "{link}: {applied:?}");
@@ -374,7 +375,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     }
 
     let paused = nemesis
-        .apply(&fault(r#"{"fault":"pause","target":"n2"}"#))
+        .inject(&fault(r#"{"fault":"pause","target":"n2"}"#), None)
         .expect("pauses");
     assert!(paused.bit, "{paused:?}");
     assert!(cluster.ask(2, "id").is_err(), "a paused node answers nobody");
@@ -390,7 +391,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     assert_eq!(cluster.ask(2, "id").expect("answers"), "n2");
 
     // A container is removed externally: healing reports that, and succeeds once it is recreated.
-    nemesis.apply(&cut).expect("applies");
+    nemesis.inject(&cut, None).expect("applies");
     cluster.docker(&["rm", "-f", &format!("{}-n4", cluster.project)]);
     let gone = nemesis.heal().expect_err("there is no n4").to_string();
     assert!(
@@ -409,9 +410,9 @@ fn containers_are_cut_killed_paused_and_healed() {
     assert!(!cluster.table(4).contains("ORDEAL"));
 
     // After a nemesis crashes, the next one finds the journal and heals.
-    nemesis.apply(&cut).expect("applies");
+    nemesis.inject(&cut, None).expect("applies");
     nemesis
-        .apply(&fault(r#"{"fault":"kill","target":"n4"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"n4"}"#), None)
         .expect("kills");
     drop(nemesis);
     let backend = DockerBackend::find(Some(&cluster.project)).expect("the claim is free again");
@@ -512,7 +513,7 @@ fn containers_are_cut_killed_paused_and_healed() {
         .spawn()
         .expect("starts");
     let mut nemesis = Nemesis::new(Box::new(backend), &journal, 1).expect("a nemesis");
-    nemesis.apply(&cut).expect("applies");
+    nemesis.inject(&cut, None).expect("applies");
     drop(nemesis);
     drop(watchdog.stdin.take());
     assert!(watchdog.wait().expect("our child").success());

@@ -13,10 +13,7 @@ use std::time::Instant;
 
 use checker::history::{Header, Nanos, ProcessId, Value};
 use checker::{CheckOptions, Monitor, Status};
-use workloads::generator::{Context, Generator, Invocation, KeyChoice, Next};
-use workloads::recorder::Recorder;
-use workloads::system::Outcome;
-use workloads::workload::{LoadOptions, Workload};
+use workloads::{Context, Generator, Invocation, KeyChoice, LoadOptions, Next, Outcome, Recorder, Workload};
 
 /// The number of operations in one measurement.
 const OPERATIONS: u64 = 200_000;

@@ -1,20 +1,8 @@
 //! Runs a cluster under load and faults, records the history, and reports the verdict.
 //!
-//! A [`system`] file describes the system under test. The [`runner`] starts its [`cluster`], takes operations from a
-//! [`generator`], sends them through a [`client`] and records them while the nemesis injects faults. It then checks
-//! the history and writes a [`report`]. ARCHITECTURE.md lists the layers.
-//!
-//! ```
-//! use checker::history::Nanos;
-//! use workloads::generator::{Context, Generator, Mixed, MixedOptions, Next, Pace, Paced};
-//!
-//! // A generator is a pure value: the same seed and the same calls give the same operations.
-//! let mixed = Mixed::new(MixedOptions { seed: 7, ..MixedOptions::default() });
-//! let mut load = Paced::new(mixed, Pace::Closed, 1000.0);
-//! let context = Context { now: Nanos(0), worker: 0, node: 0 };
-//! let Next::Invoke { invocation, .. } = load.next(context) else { panic!("the mix is endless") };
-//! assert!(["get", "set", "cas"].contains(&invocation.f));
-//! ```
+//! A `system` file describes the system under test. The `runner` starts its `cluster`, takes operations from a
+//! `generator`, sends them through a `client` and records them while the nemesis injects faults. It then checks
+//! the history and writes a `report`. ARCHITECTURE.md lists the layers.
 //!
 //! # Invariants
 //! - The runner is the only writer of a history. The history includes the faults and their probes. A verdict rests on
@@ -27,24 +15,32 @@
 //!
 //! The design follows Jepsen, and Gil Tene on coordinated omission.
 
+#![allow(unreachable_pub)]
+
 mod analysis;
-pub mod campaign;
+mod campaign;
 pub mod cli;
 pub mod client;
-pub mod cluster;
-mod compat;
-pub mod config;
+mod cluster;
+mod config;
 mod crash;
 mod exercise;
 mod finding;
-pub mod generator;
+mod generator;
 mod record;
-pub mod report;
-pub mod runner;
-pub mod serve;
+mod report;
+mod runner;
+mod serve;
 mod simulation;
-pub mod system;
+mod system;
 mod verdict;
-pub mod workload;
+mod workload;
 
-pub use compat::*;
+// For the integration tests and the benchmarks.
+pub use campaign::Results;
+pub use config::DEFAULT_FAULTS;
+pub use generator::{Context, Generator, Invocation, KeyChoice, Next};
+pub use record::recorder::Recorder;
+pub use system::planted_bugs::BUGS;
+pub use system::{Outcome, System};
+pub use workload::{LoadOptions, Workload};

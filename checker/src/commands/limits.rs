@@ -14,7 +14,7 @@ pub(crate) struct Limits {
     pub(crate) time_limit: Option<Duration>,
     /// Stop with the verdict unknown when the history, or the search, takes this much memory (512M, 2G).
     /// Default: three quarters of the free memory, and at most half of what `ulimit -v` leaves.
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    #[arg(long, value_name = "BYTES", value_parser = units::size)]
     pub(crate) memory_limit: Option<u64>,
     /// Number of threads. Default: one per CPU.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
@@ -52,58 +52,7 @@ pub(crate) fn in_order(history: &History, options: &CheckOptions) -> Result<Anal
 
 /// A duration: `30` (seconds), `1.5s`, `500ms`, `1m30s`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let duration = match text.strip_suffix('s').unwrap_or(text).parse() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        // `humantime` would read `1 30s` as 130 seconds.
-        Err(_) => humantime::parse_duration(text)
-            .ok()
-            .filter(|_| !text.contains(' ')),
-    };
-    duration.ok_or_else(|| "expected a duration such as 30 (seconds), 30s, 500ms or 1m30s".to_owned())
-}
-
-/// Bytes, as in `512M`, `2G` or `1000000`.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let wanted = || "expected a size such as 512M, 2G or 1000000".to_owned();
-    let upper = text.trim_end_matches(['B', 'b', 'i']).to_ascii_uppercase();
-    let (digits, unit) = match upper.strip_suffix(['K', 'M', 'G', 'T']) {
-        None => (&*upper, 1),
-        Some(digits) => {
-            let unit = match upper.as_bytes()[digits.len()] {
-                b'K' => 1 << 10,
-                b'M' => 1 << 20,
-                b'G' => 1 << 30,
-                _ => 1u64 << 40,
-            };
-            (digits, unit)
-        }
-    };
-    let number: u64 = digits.parse().map_err(|_| wanted())?;
-    number.checked_mul(unit).ok_or_else(wanted)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations() {
-        let seconds = [
-            ("30", 30.0),
-            ("30s", 30.0),
-            ("1.5s", 1.5),
-            (".5", 0.5),
-            ("1e3", 1000.0),
-            ("0", 0.0),
-        ];
-        for (text, seconds) in seconds
-            .into_iter()
-            .chain([("500ms", 0.5), ("1m30s", 90.0), ("2m", 120.0)])
-        {
-            assert_eq!(duration(text), Ok(Duration::from_secs_f64(seconds)), "{text}");
-        }
-        for text in ["", "s", "-1", "inf", "nan", "soon", "1 30s", "1m30"] {
-            assert!(duration(text).is_err(), "{text}");
-        }
-    }
+    text.parse::<units::Span>()
+        .map(|span| span.0)
+        .map_err(|error| error.to_string())
 }

@@ -12,8 +12,7 @@ use serde_json::Value;
 
 use crate::fault::MembershipChange;
 use crate::fault::node::NodeId;
-use crate::os::https::Identity;
-use crate::os::internal::{ClientConfig, https_config};
+use crate::os::https::{ClientConfig, Identity, https_config};
 
 /// The admin requests that a system supports. All are optional.
 ///
@@ -144,29 +143,13 @@ pub struct AdminClient {
     endpoints: BTreeMap<NodeId, Endpoint>,
     http: reqwest::blocking::Client,
     tls: ClientConfig,
-    server_names: internal::ServerNames,
+    server_names: ServerNames,
     other: Option<AskOtherwise>,
     member_requests: Option<Box<dyn MemberRequests>>,
 }
 
-/// Plumbing for Ordeal's own crates. It is not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    use super::{AdminClient, ClientConfig, SocketAddr, http_builder};
-
-    /// Returns the DNS name of the server at an address, if it has one.
-    pub type ServerNames = Box<dyn Fn(SocketAddr) -> Option<String> + Send + Sync>;
-
-    /// Sets how `client` verifies and names HTTPS servers.
-    ///
-    /// # Errors
-    /// If the HTTP client cannot be built.
-    pub fn set_tls(client: &mut AdminClient, tls: ClientConfig, names: ServerNames) -> reqwest::Result<()> {
-        client.http = http_builder(&tls).build()?;
-        (client.tls, client.server_names) = (tls, names);
-        Ok(())
-    }
-}
+/// Returns the DNS name of the server at an address, if it has one.
+pub type ServerNames = Box<dyn Fn(SocketAddr) -> Option<String> + Send + Sync>;
 
 fn http_builder(tls: &ClientConfig) -> reqwest::blocking::ClientBuilder {
     // A proxy from the environment or a redirect would send the request to the wrong node.
@@ -204,6 +187,13 @@ pub trait MemberRequests: Send + Sync {
 pub type AskOtherwise = Box<dyn Fn(Duration) -> Vec<(u64, NodeId)> + Send + Sync>;
 
 impl AdminClient {
+    /// Sets how HTTPS servers are verified and named.
+    pub fn set_tls(&mut self, tls: ClientConfig, names: ServerNames) -> reqwest::Result<()> {
+        self.http = http_builder(&tls).build()?;
+        (self.tls, self.server_names) = (tls, names);
+        Ok(())
+    }
+
     /// Creates a client for these nodes. It presents `identity` as its TLS certificate.
     ///
     /// # Errors

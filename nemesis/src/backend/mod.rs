@@ -5,7 +5,7 @@ pub mod docker;
 pub mod doctor;
 pub mod kubernetes;
 pub mod lab;
-pub(crate) mod latch;
+pub mod latch;
 pub(crate) mod linux;
 mod listener;
 mod overload;
@@ -21,6 +21,8 @@ use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
+
+pub use overload::take_overload;
 
 /// How long a container engine or a remote machine may take to change a node's state.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -43,13 +45,11 @@ pub trait Backend: Send {
     fn can(&self, ability: Ability) -> Result<(), Unsupported>;
 
     /// Like [`Backend::can`], for a backend that supports only some of the link faults that share an ability.
-    #[doc(hidden)]
     fn can_degrade(&self, link: &Link) -> Result<(), Unsupported> {
         self.can(link.needs())
     }
 
     /// A failed probe, if the nodes communicate in a way that link faults do not affect.
-    #[doc(hidden)]
     fn bypass(&self) -> Option<Probe> {
         None
     }
@@ -176,7 +176,6 @@ pub trait Backend: Send {
 
     /// Lets `latch` catch a file call, a connection or a thread of `node`. Release the latch before dropping the
     /// returned guard: the drop wakes the disk or the switch, so that it notices the release.
-    #[doc(hidden)]
     fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<latch::Latch>) -> Result<DiskTrap, BackendError> {
         let _ = latch;
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
@@ -184,7 +183,6 @@ pub trait Backend: Send {
 
     /// Returns the traced functions, each with whether it has run on any node. If there are none, returns the reason as
     /// an error.
-    #[doc(hidden)]
     fn traced_functions(&self) -> Result<Vec<(Function, bool)>, String> {
         Err("only local nodes can be traced".to_owned())
     }

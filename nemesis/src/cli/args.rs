@@ -7,10 +7,10 @@ use clap::{Parser, Subcommand, ValueEnum};
 use crate::backend::kubernetes::{PodFlags, Role};
 use crate::backend::lab::Net;
 use crate::fault::FilePattern;
-use crate::fault::duration::Span;
-use crate::fault::events::FaultId;
 use crate::fault::link::{Bandwidth, Distribution, Probability};
+use crate::fault::record::FaultId;
 use crate::fault::target::Target;
+use units::Span;
 
 /// Inject faults into a running cluster, verify that they took effect, and undo them.
 #[derive(Debug, Parser)]

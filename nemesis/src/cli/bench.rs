@@ -123,16 +123,9 @@ fn specs(folder: &Path, nodes: usize) -> anyhow::Result<Vec<NodeSpec>> {
     let program = std::env::current_exe()?;
     let spec = |place: usize| {
         let id = NodeId::numbered(place + 1);
-        NodeSpec {
-            program: program.clone(),
-            args: vec![OsString::from("bench-node")],
-            env: Vec::new(),
-            dir: folder.join(id.as_str()),
-            data: folder.join(id.as_str()).join("data"),
-            log: folder.join(id.as_str()).join("node.log"),
-            forward: Vec::new(),
-            id,
-        }
+        let dir = folder.join(id.as_str());
+        let program = lab::Launch::new(program.clone(), vec![OsString::from("bench-node")], Vec::new());
+        NodeSpec::new(id, dir, program)
     };
     Ok((0..nodes).map(spec).collect())
 }
@@ -249,7 +242,7 @@ fn delay(lab: &Lab, folder: &Path) -> anyhow::Result<String> {
     let fault = serde_json::from_str(
         r#"{"fault":"links","from":"n1","to":"n2,n3,n4,n5","link":{"delay":{"mean":"50ms","jitter":"20ms"}}}"#,
     )?;
-    let applied = nemesis.apply(&fault)?;
+    let applied = nemesis.inject(&fault, None)?;
     ensure!(applied.bit, "the delay had no effect");
     let others: Vec<String> = (1..5).map(|place| address_of(place).to_string()).collect();
     let times = order(lab, 0, &format!("flights 400 {}", others.join(" ")))?;

@@ -171,7 +171,7 @@ impl Connection {
 
     /// Sends one request and waits for the response.
     pub(super) fn ask(&mut self, question: &Question) -> anyhow::Result<Answer> {
-        Ok(self.client.exchange(question)?)
+        Ok(self.client.ask(question)?)
     }
 }
 

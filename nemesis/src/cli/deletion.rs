@@ -11,7 +11,7 @@ use crate::control::protocol::{Answer, Question};
 use crate::fault::FaultKind;
 use crate::fault::node::NodeId;
 use crate::fault::target::Target;
-use crate::os::internal::confirm;
+use crate::os::confirm;
 use crate::plan::FaultPlan;
 
 fn deletes_data(kind: &FaultKind) -> bool {

@@ -7,7 +7,7 @@ use clap::{CommandFactory as _, Parser as _};
 
 use super::args::Args;
 use crate::fault::Ability;
-use crate::plan::{FAULT_NAMES, Preset, faults_named};
+use crate::plan::{FAULT_NAMES, PRESETS, specs_named};
 
 /// Subcommands that are not faults.
 const OTHERS: [&str; 11] = [
@@ -135,13 +135,14 @@ fn every_name_of_a_plan_means_what_the_page_says() {
     let expected: Vec<Vec<String>> = FAULT_NAMES
         .iter()
         .map(|name| {
-            let faults = faults_named(name).expect("a name");
+            let faults = specs_named(name).expect("a name");
             let faults: Vec<String> = faults.iter().map(|fault| format!("`{fault}`")).collect();
             vec![format!("`{name}`"), faults.join(", ")]
         })
         .collect();
     assert_eq!(rows(&page, "name"), expected);
-    let expected: Vec<Vec<String>> = Preset::all()
+    let expected: Vec<Vec<String>> = PRESETS
+        .iter()
         .map(|preset| {
             let faults: Vec<String> = preset.faults.iter().map(|name| format!("`{name}`")).collect();
             let at_once = preset.at_once.to_string();

@@ -2,10 +2,10 @@
 
 use super::args::{ClockVerb, DamageVerb, DiskVerb, Lasting, MemberChange, Verb, Way};
 use crate::backend::kubernetes::DELETE_POD;
-use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape, ShapeError};
 use crate::fault::link::{Delay, Link};
 use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, HoldPoint, Meanwhile, MembershipChange};
+use units::Span;
 
 impl Verb {
     /// The fault that this subcommand asks for, and its `--for`.

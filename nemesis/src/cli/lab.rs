@@ -14,8 +14,8 @@ use crate::backend::admin::Requests;
 use crate::backend::lab::{self, Forwarding, Lab, LabOptions, MAX_NODES, NodeSpec, address_of};
 use crate::control::Server;
 use crate::control::cluster_file::{BackendKind, ClusterFile, JOURNAL_NAME};
-use crate::fault::events::Record;
 use crate::fault::node::{ClusterNode, NodeId};
+use crate::fault::record::Record;
 use crate::injector::Nemesis;
 use crate::injector::journal::Journal;
 use crate::injector::ticker::Ticker;
@@ -55,7 +55,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     })?;
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &journal, args.seed).map_err(bad)?;
     let watched = lab.clone();
-    nemesis.add_observer(move |record| match record {
+    nemesis.observe(move |record| match record {
         Record::Crashed { node, status } => {
             let how = status.map_or_else(String::new, |status| format!(" ({status})"));
             crate::complain!("{node} exited unexpectedly{how}");
@@ -129,15 +129,11 @@ fn specs(args: &LabArgs) -> anyhow::Result<Vec<NodeSpec>> {
             }
         };
         std::fs::create_dir_all(&data)?;
+        let program = lab::Launch::new(program.into(), rest.iter().map(fill).collect(), Vec::new());
         Ok(NodeSpec {
-            id: id.clone(),
-            program: program.into(),
-            args: rest.iter().map(fill).collect(),
-            env: Vec::new(),
-            dir: folder.join(id.as_str()),
             data,
-            log: folder.join(id.as_str()).join("node.log"),
             forward: args.port.iter().enumerate().map(forward).collect(),
+            ..NodeSpec::new(id.clone(), folder.join(id.as_str()), program)
         })
     };
     Ok(nodes.iter().enumerate().map(spec).collect::<Result<_, _>>()?)

@@ -29,9 +29,9 @@ use crate::backend::doctor;
 use crate::backend::kubernetes::serve_agent;
 use crate::control::protocol::{Answer, Question};
 use crate::fault::FaultSpec;
-use crate::fault::duration::Span;
 use crate::injector::NemesisError;
-use crate::plan::{FaultPlan, FaultPlanOptions, Preset, specs_named};
+use crate::plan::{FaultPlan, FaultPlanOptions, PRESETS, Preset, specs_named};
+use units::Span;
 
 use args::{Args, PlanArgs, Verb};
 use connect::Connection;
@@ -259,7 +259,7 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
     let mut at_once = args.at_once;
     if let Some(name) = &args.preset {
         let preset = Preset::named(name).ok_or_else(|| {
-            let known: Vec<&str> = Preset::all().map(|preset| preset.name).collect();
+            let known: Vec<&str> = PRESETS.iter().map(|preset| preset.name).collect();
             bad(format!("unknown preset {name}: use {}", known.join(", ")))
         })?;
         families = preset.specs();
@@ -268,7 +268,7 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
     for name in &args.faults {
         let known = [
             crate::plan::FAULT_NAMES.join(", "),
-            crate::plan::LATER_FAULT_NAMES.join(", "),
+            crate::plan::OVERRIDABLE_FAULT_NAMES.join(", "),
             crate::plan::triggered_names().join(", "),
         ]
         .join(", ");

@@ -2,12 +2,12 @@
 
 use crate::backend::doctor::Finding;
 use crate::control::protocol::{Answer, Question};
-use crate::fault::duration::Span;
 use crate::fault::effect::{Effect, ProcessChange, Rhythm};
-use crate::fault::events::{InForce, Status};
 use crate::fault::node::{NodeId, NodeState, join};
 use crate::fault::probe::Probe;
+use crate::fault::record::{InForce, Status};
 use crate::fault::{FaultKind, MembershipChange};
+use units::Span;
 
 /// Prints a response and its probes.
 pub(super) fn answer(question: &Question, answer: &Answer) {

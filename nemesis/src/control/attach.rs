@@ -99,7 +99,7 @@ impl Site {
             }
         };
         let mut nemesis = Nemesis::new(backend, journal, seed)?;
-        nemesis.set_asker(admin);
+        nemesis.set_admin(admin);
         Ok(nemesis)
     }
 

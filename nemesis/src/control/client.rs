@@ -8,9 +8,8 @@ use std::time::Duration;
 use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerCredentials;
 use nix::unistd::Pid;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
+use super::protocol::{Answer, Question};
 use crate::control::cluster_file::SOCKET_NAME;
 use crate::control::short_path;
 
@@ -82,10 +81,7 @@ impl Client {
     }
 
     /// Sends one request and waits for the response.
-    pub(crate) fn exchange<A: DeserializeOwned>(
-        &mut self,
-        question: &impl Serialize,
-    ) -> Result<A, ClientError> {
+    pub fn ask(&mut self, question: &Question) -> Result<Answer, ClientError> {
         let broken = |error: &dyn std::fmt::Display| ClientError::Broken(error.to_string());
         let mut text = serde_json::to_vec(question).expect("questions are plain data");
         text.push(b'\n');

@@ -8,7 +8,6 @@ pub mod attach;
 mod client;
 pub mod cluster_file;
 pub(crate) mod protocol;
-mod released;
 mod server;
 pub mod watchdog;
 
@@ -17,7 +16,7 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 pub use client::{Client, ClientError};
-pub use released::{Answer, Question};
+pub use protocol::{Answer, Question};
 pub use server::Server;
 
 /// A short path to `name` in `folder`, valid while the returned file is open. A Unix socket address is limited to

@@ -3,17 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use crate::fault::FaultSpec;
-use crate::fault::duration::Span;
 use crate::fault::effect::Effect;
-use crate::fault::events::{Applied, FaultId, Healed, Status, Undone};
 use crate::fault::probe::Probe;
+use crate::fault::record::{Applied, FaultId, Healed, Status, Undone};
 use crate::fault::target::Target;
 use crate::plan::FaultPlan;
+use units::Span;
 
 /// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
-pub(crate) enum Question {
+#[allow(missing_docs)]
+pub enum Question {
     /// Report the cluster's status.
     Status,
     /// Apply a fault.
@@ -38,7 +39,8 @@ pub(crate) enum Question {
 /// A response on the control socket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "lowercase")]
-pub(crate) enum Answer {
+#[allow(missing_docs)]
+pub enum Answer {
     /// Response to [`Question::Status`].
     Status(Status),
     /// Response to [`Question::Apply`].

@@ -163,17 +163,17 @@ fn serve(caller: &UnixStream, nemesis: &Mutex<Nemesis>) {
 /// Executes one request.
 pub(super) fn answer(question: &Question, nemesis: &mut Nemesis) -> Answer {
     let answer = match question {
-        Question::Status => nemesis.survey().map(Answer::Status),
-        Question::Apply { fault, lasting } => nemesis
-            .apply_fault(fault, lasting.map(|it| it.0))
-            .map(Answer::Applied),
+        Question::Status => nemesis.status().map(Answer::Status),
+        Question::Apply { fault, lasting } => {
+            nemesis.inject(fault, lasting.map(|it| it.0)).map(Answer::Applied)
+        }
         Question::Preview { fault } => nemesis
             .resolve(fault)
             .map(|(effect, sentence)| Answer::Preview { effect, sentence }),
         Question::Check { plan } => nemesis.check_plan(plan).map(|()| Answer::Able),
-        Question::Undo { id } => nemesis.undo_fault(*id).map(Answer::Undone),
+        Question::Undo { id } => nemesis.undo(*id).map(Answer::Undone),
         Question::Resume { target } => nemesis.resume(target).map(|seen| Answer::Resumed { seen }),
-        Question::Heal => nemesis.undo_all().map(Answer::Healed),
+        Question::Heal => nemesis.heal().map(Answer::Healed),
     };
     answer.unwrap_or_else(|error| {
         let bad_input = matches!(

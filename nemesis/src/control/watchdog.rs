@@ -107,7 +107,7 @@ fn heal(order: &Order) -> bool {
         // The cluster is gone. Clear the journal, so that a new cluster of the same name does not inherit its faults.
         _ if order.site.is_gone().unwrap_or(false) => {
             if let Ok((mut journal, entries)) = Journal::open(&order.journal) {
-                entries.iter().for_each(|entry| drop(journal.end(entry.id)));
+                entries.iter().for_each(|begun| drop(journal.end(begun.entry.id)));
             }
             true
         }

@@ -416,3 +416,10 @@ impl Image {
         found
     }
 }
+
+impl Image {
+    /// Like [`Image::save`], but read-only directories stay so. Only the lab's privileges can remove them.
+    pub fn save_exactly(&self, path: &Path) -> std::io::Result<()> {
+        self.save_with(path, 0)
+    }
+}

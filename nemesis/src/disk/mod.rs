@@ -22,11 +22,10 @@ mod call;
 mod dirty;
 mod files;
 mod image;
-#[doc(hidden)]
-pub mod internal;
 mod losses;
 mod model;
 mod pages;
+mod spoil;
 mod states;
 #[cfg(test)]
 mod tests;
@@ -39,16 +38,18 @@ pub(crate) use call::{Call, SyncScope};
 pub use image::Image;
 pub(crate) use image::{Change, Entry, Inode, Kind, Node, ROOT};
 pub(crate) use model::Model;
+pub use pages::AtomicWrite;
 pub(crate) use pages::{PAGE, Pages};
+pub use spoil::{Spoil, spoiled};
 pub use states::Deviation;
 pub(crate) use trace::{CallLog, Paths, Unseen};
 pub use trace::{Replay, Trace, TracedCall};
 pub(crate) use watcher::Watcher;
+pub use watcher::{FileChange, FileEvent, OnFileEvent};
 
 /// What a file system guarantees about the changes that were not synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Rules {
     /// Only the states that ext4 or xfs can leave
     #[default]

@@ -20,7 +20,6 @@ const MOST_MIXED: u64 = 16;
 /// One loss that distinguishes a crash state from the state in which everything persisted. A crash state has at most
 /// one deviation for the journal and one for each file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum Deviation {
     /// A journaled change is lost, together with all later ones.
     JournalFrom {
@@ -466,5 +465,33 @@ impl Model {
     pub(crate) fn can_tear(&self) -> bool {
         let mut choices = self.files.keys().flat_map(|inode| self.choices_of(*inode));
         choices.any(|choice| matches!(choice, Deviation::Tail { .. } | Deviation::Sector { .. }))
+    }
+}
+
+impl Deviation {
+    /// Describes a partial loss of a file's data, in words that follow the file's name. `None` for other losses.
+    pub fn tear(self) -> Option<String> {
+        let byte = |page| page * PAGE as u64;
+        Some(match self {
+            Deviation::Tail { page, .. } => {
+                format!("keeps its unsynced writes only up to byte {}", byte(page))
+            }
+            Deviation::Page { page, .. } => {
+                format!("keeps its old page at byte {} among newer ones", byte(page))
+            }
+            Deviation::Sector { page, bytes, .. } => {
+                format!(
+                    "keeps only the first {bytes} bytes of its new page at byte {}",
+                    byte(page)
+                )
+            }
+            Deviation::Allocation { .. } => {
+                "keeps what was overwritten, but not what was added last".to_owned()
+            }
+            Deviation::Mixed { .. } => {
+                "has its pages and its length from different moments since its last sync".to_owned()
+            }
+            Deviation::Data { .. } | Deviation::JournalFrom { .. } | Deviation::Change { .. } => return None,
+        })
     }
 }

@@ -333,7 +333,7 @@ fn writes_tear_only_between_atomic_units() {
         assert!(units.all(|bytes| bytes[0] == bytes[unit - 1]), "{unit}");
     }
     for unit in [-512, 0, 256, 1000, 1 << 17] {
-        assert!(internal::AtomicWrite::try_from(unit).is_err(), "{unit}");
+        assert!(AtomicWrite::try_from(unit).is_err(), "{unit}");
     }
 }
 

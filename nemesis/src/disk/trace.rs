@@ -38,7 +38,6 @@ pub(crate) struct Unseen {
 
 /// A call, in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TracedCall {
     /// When it took effect.
     pub at: Instant,
@@ -378,5 +377,36 @@ impl Replay<'_> {
             .map(|(_, dirty)| dirty.first)
             .min()
             .unwrap_or(self.model.calls)
+    }
+}
+
+impl Replay<'_> {
+    /// A path that a file has at this point, or else one that a power failure would give back to it.
+    pub fn path_of(&self, inode: u64) -> Option<String> {
+        let images = [&self.model.live, &self.model.durable];
+        let path = images.into_iter().find_map(|image| image.path_of(inode))?;
+        Some(path.display().to_string())
+    }
+
+    /// Whether a power failure at this point can leave `wanted`, apart from owners and times.
+    pub fn can_leave(&self, wanted: &Image) -> bool {
+        self.model.can_leave(wanted)
+    }
+
+    /// Whether some data is durable only because `sync_file_range` wrote it before another file was synced.
+    pub fn relies_on_write_range(&self) -> bool {
+        self.model.relies_on_write_range
+    }
+}
+
+impl Trace {
+    /// If the trace may lack calls of `sync` and `syncfs`: the reason, and the remedy.
+    pub fn unseen_syncs(&self) -> Option<&str> {
+        self.unseen.syncs.as_deref()
+    }
+
+    /// If the trace may have a sync of a whole file in place of an `msync` of a part: the reason, and the remedy.
+    pub fn unseen_ranges(&self) -> Option<&str> {
+        self.unseen.ranges.as_deref().filter(|_| self.may_have_msync())
     }
 }

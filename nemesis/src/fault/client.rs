@@ -2,12 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::duration::Span;
+use units::Span;
 
 /// What happens to a node's clients, or to some of their requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum ClientFault {
     /// The node's response is dropped, and the connection is closed.
     #[display("replies are lost")]

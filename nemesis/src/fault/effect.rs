@@ -6,12 +6,12 @@ use std::time::Duration;
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
-use crate::fault::duration::Span;
 use crate::fault::grudge::{Grudge, ShapeError, grudge};
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState, join};
 use crate::fault::target::Target;
 use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, MembershipChange};
+use units::Span;
 
 /// How the released formats represent held fsyncs in [`Effect::disks`]. It is never decoded back: a disk may really
 /// be this slow, so only the fault's kind shows that fsyncs are held.
@@ -118,7 +118,7 @@ impl Effect {
     /// # Errors
     /// If it names unknown or overlapping nodes, does not fit the number of
     /// nodes, or needs a leader and none is known.
-    pub(crate) fn resolve(
+    pub fn resolve(
         fault: &FaultKind,
         nodes: &[NodeId],
         leader: Option<&NodeId>,

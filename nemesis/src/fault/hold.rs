@@ -11,7 +11,6 @@ use super::target::Target;
 /// A kind of file call. The kinds that stores make least often come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum FileCall {
     /// Renames a file or a directory.
     Rename,
@@ -29,7 +28,6 @@ pub enum FileCall {
 /// returned to the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Side {
     /// The disk has not performed the call.
     #[default]
@@ -43,7 +41,6 @@ pub enum Side {
 /// Where a hold stops a node. A plan has it as text, such as `before rename snap/*.db` or `connection to n2`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
-#[non_exhaustive]
 pub enum HoldPoint {
     /// Nothing is held, but the run still causes the hold's [`During`] and [`Meanwhile`] events. This is the control
     /// experiment that shows whether a failure depends on the hold itself.
@@ -84,7 +81,6 @@ pub enum HoldPoint {
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
 )]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum During {
     /// Only the load runs.
     #[default]
@@ -108,7 +104,6 @@ pub enum During {
 /// The event that a run causes while a node is held. The node is released after that event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Meanwhile {
     /// Only the load goes on.
     #[display("the load goes on")]

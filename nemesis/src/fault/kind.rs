@@ -7,7 +7,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::duration::Span;
 use super::grudge::{Direction, Shape};
 use super::link::{Link, Probability};
 use super::node::NodeId;
@@ -17,11 +16,11 @@ use super::{
     Ability, ClientFault, ClockFault, Damage, DiskFault, During, HoldPoint, Meanwhile, MembershipChange,
     StormPart,
 };
+use units::Span;
 
 /// What a fault does, and to which nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "fault", rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum FaultKind {
     /// Cuts links until it is undone.
     Partition {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::Ability;
-use crate::fault::duration::Span;
 use crate::fault::node::NodeId;
+use units::Span;
 
 /// A probability from 0 to 1, written `5%` or `0.05`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd, Serialize, Deserialize)]

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 /// A file that a power failure changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LostFile {
     /// Its path below the node's data directory, as the node last saw it.
     pub path: PathBuf,
@@ -17,12 +16,12 @@ pub struct LostFile {
     pub first_change: Instant,
     /// When the last lost change was made.
     pub last_change: Instant,
-    pub(crate) synced_elsewhere: Option<Instant>,
+    /// When any other file of the same disk was last synced.
+    pub synced_elsewhere: Option<Instant>,
 }
 
 /// The part of a file that was not durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Loss {
     /// It was never synced. It is now missing or empty, or its path names the file that it had replaced.
     File,

@@ -2,9 +2,7 @@
 
 mod ability;
 mod client;
-pub mod duration;
 pub mod effect;
-pub(crate) mod events;
 pub(crate) mod function;
 pub mod grudge;
 mod hold;
@@ -15,7 +13,6 @@ pub mod node;
 mod pattern;
 pub mod probe;
 pub mod record;
-pub(crate) mod released;
 mod spec;
 mod storm;
 pub mod target;
@@ -23,11 +20,11 @@ mod trigger;
 
 pub use ability::Ability;
 pub use client::ClientFault;
+pub use function::Function;
 pub use hold::{During, FileCall, HoldPoint, Meanwhile, Side};
 pub use kind::FaultKind;
 pub use loss::{Loss, LostFile};
 pub use pattern::FilePattern;
-pub use released::{ExtendedFault, Fault};
 pub use spec::FaultSpec;
 pub use storm::StormPart;
 pub use trigger::{Event, Outcome, Trigger};
@@ -36,8 +33,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault::duration::Span;
 use crate::fault::link::Probability;
+use units::Span;
 
 /// How a disk misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,18 +1,25 @@
-//! Records of applied and undone faults, as the public methods of [`Nemesis`](crate::Nemesis) return them.
-//!
-//! These types are frozen copies of the ones that Ordeal uses, with the same JSON.
+//! Records of applied and undone faults, for histories and the terminal.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fault::FaultSpec;
 use crate::fault::effect::Effect;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
-use crate::fault::{Fault, events};
 
-pub use events::FaultId;
+/// Number of a fault within its journal, counted from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FaultId(pub u64);
+
+impl fmt::Display for FaultId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "#{}", self.0)
+    }
+}
 
 /// An event in the cluster: a fault applied or undone, a node exit, or a failure of the nemesis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,7 +57,8 @@ pub enum Record {
 impl Record {
     /// The message for an [allowed exit](Record::Ended).
     pub fn as_it_may(node: &NodeId, status: Option<EndStatus>, reason: &str) -> String {
-        events::Record::as_it_may(node, status, reason)
+        let how = status.map_or_else(String::new, |status| format!(" with {status}"));
+        format!("{node} exited{how}, which is allowed because {reason}")
     }
 }
 
@@ -60,7 +68,7 @@ pub struct Applied {
     /// The ID to undo it with.
     pub id: FaultId,
     /// The requested fault.
-    pub fault: Fault,
+    pub fault: FaultSpec,
     /// The affected nodes: `n1, n2 | n3, n4, n5`.
     pub description: String,
     /// The changes to each link, process, disk and clock.
@@ -85,7 +93,7 @@ pub struct Undone {
     /// The fault's ID.
     pub id: FaultId,
     /// The fault that was undone.
-    pub fault: Fault,
+    pub fault: FaultSpec,
     /// The nodes that it had affected.
     pub description: String,
     /// The probes that verified the undo.
@@ -128,7 +136,7 @@ pub struct InForce {
     /// The fault's ID.
     pub id: FaultId,
     /// The requested fault.
-    pub fault: Fault,
+    pub fault: FaultSpec,
     /// The affected nodes.
     pub description: String,
     /// Milliseconds since it was applied, or since it was found in the journal.
@@ -141,7 +149,11 @@ pub struct InForce {
 impl Applied {
     /// A suffix for messages that says the fault had no effect. Empty if it took effect.
     pub fn doubt(&self) -> &'static str {
-        events::doubt(self.bit, self.idle)
+        match (self.bit, self.idle) {
+            (true, _) => "",
+            (false, false) => " (had NO effect)",
+            (false, true) => " (had NO effect: its targets were already dead, paused or cut off)",
+        }
     }
 }
 
@@ -156,50 +168,5 @@ impl fmt::Display for Undone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}: {} undone", self.id, self.fault, self.description)?;
         f.write_str(if self.healed { "" } else { " (NOT healed)" })
-    }
-}
-
-/// Defines the conversion to a released struct: the listed fields are moved, and `$changed` is converted.
-macro_rules! release {
-    ($($name:ident { $($field:ident),* ; $changed:ident: $convert:expr })*) => {$(
-        impl events::$name {
-            pub(crate) fn released(self) -> $name {
-                $name { $($field: self.$field,)* $changed: $convert(self.$changed) }
-            }
-        }
-    )*};
-}
-
-release! {
-    Applied { id, description, effect, seen, bit, idle, over, took_ms; fault: |it| Fault::from(&it) }
-    Undone { id, description, seen, healed; fault: |it| Fault::from(&it) }
-    InForce { id, description, since_ms, left_ms; fault: |it| Fault::from(&it) }
-    Healed { seen, healed; undone: |all| each(all, events::Undone::released) }
-    Status { backend, leader, nodes, links, reach; faults: |all| each(all, events::InForce::released) }
-}
-
-fn each<A, B>(all: Vec<A>, convert: fn(A) -> B) -> Vec<B> {
-    all.into_iter().map(convert).collect()
-}
-
-impl events::Record {
-    pub(crate) fn released(self) -> Record {
-        match self {
-            Self::Applied(applied) => Record::Applied(applied.released()),
-            Self::Undone(undone) => Record::Undone(undone.released()),
-            Self::Crashed { node, status } => Record::Crashed { node, status },
-            Self::Ended {
-                node,
-                status,
-                reason,
-                certain,
-            } => Record::Ended {
-                node,
-                status,
-                reason,
-                certain,
-            },
-            Self::Trouble { message } => Record::Trouble { message },
-        }
     }
 }

@@ -14,7 +14,6 @@ use super::trigger::{Event, OTHERS, TRIGGER, Trigger};
 
 /// One fault, as a value that can be planned, printed, saved and replayed.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct FaultSpec {
     /// What it does.
     #[serde(flatten)]

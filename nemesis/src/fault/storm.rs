@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// Something that a [storm](super::FaultKind::Storm) does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum StormPart {
     /// Each round cuts the leader off from a new bare majority.
     Partition,

@@ -4,12 +4,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::duration::Span;
 use super::hold::Side;
 use super::kind::FaultKind;
 use super::node::NodeId;
 use super::pattern::FilePattern;
 use super::target::Target;
+use units::Span;
 
 /// In the target of a triggered fault, the node that caused the event.
 pub(super) const TRIGGER: &str = "trigger";
@@ -18,7 +18,6 @@ pub(super) const OTHERS: &str = "others";
 
 /// Something that happens in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Event {
     /// A node logs a line.
     Log {
@@ -55,7 +54,6 @@ pub enum Event {
 /// The event that a fault waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Fields", into = "Fields")]
-#[non_exhaustive]
 pub struct Trigger {
     /// The event.
     pub event: Event,
@@ -74,7 +72,6 @@ pub struct Trigger {
 /// Whether and when a trigger fired.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Outcome {
     /// Whether the event happened.
     pub fired: bool,

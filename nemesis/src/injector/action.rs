@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use super::{Nemesis, NemesisError, millis};
 use crate::backend::{BackendError, Unsupported};
 use crate::fault::effect::Effect;
-use crate::fault::events::{Applied, Record};
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
+use crate::fault::record::{Applied, Record};
 use crate::fault::{FaultKind, FaultSpec};
 
 /// Performs an action on a node, or returns why it failed.
@@ -113,7 +113,7 @@ impl PendingAction {
         let instances = nemesis.backend.instances();
         let id = nemesis
             .journal
-            .begin_on(instances, &fault, &effect, &description, None)?
+            .begin(instances, &fault, &effect, &description, None)?
             .id;
         nemesis.journal.end(id)?;
         let applied = Applied {

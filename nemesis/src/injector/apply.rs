@@ -7,19 +7,16 @@ use super::action::PendingAction;
 use super::holds::ArmedHold;
 use super::{Active, KILLED, Nemesis, NemesisError, millis, since_1970_ms};
 use crate::fault::effect::{Effect, ProcessChange};
-use crate::fault::events::{Applied, FaultId, Record};
 use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
+use crate::fault::record::{Applied, FaultId, Record};
 use crate::fault::target::Target;
 use crate::fault::{DiskFault, FaultKind, FaultSpec, Meanwhile};
 
 impl Nemesis {
-    /// See [`Nemesis::inject`].
-    pub(crate) fn apply_fault(
-        &mut self,
-        fault: &FaultSpec,
-        lasting: Option<Duration>,
-    ) -> Result<Applied, NemesisError> {
+    /// Applies `fault` and verifies that it took effect. It stays until it is undone, which [`Nemesis::tick`] does after
+    /// `lasting`. After an error, the fault is not active.
+    pub fn inject(&mut self, fault: &FaultSpec, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
         if fault.kind.action().is_some() && fault.trigger.is_none() {
             return PendingAction::prepare(self, fault)?.perform().finish(self);
         }
@@ -48,7 +45,7 @@ impl Nemesis {
         let until_ms = lasting.map(|lasting| since_1970_ms().saturating_add(millis(lasting)));
         let entry = self
             .journal
-            .begin_on(instances.clone(), fault, &effect, &description, until_ms)?;
+            .begin(instances.clone(), fault, &effect, &description, until_ms)?;
         let id = entry.id;
         // Snapshot the nodes and links, to decide later whether the fault could have any effect.
         let (mut states, links) = (BTreeMap::new(), self.desired_links());

@@ -17,20 +17,20 @@ use crate::fault::{ClientFault, FaultKind};
 /// How long a new fault waits for a request to affect.
 const FIRST_REQUEST: Duration = Duration::from_secs(3);
 
-/// Lets `nemesis` lose replies between the nodes of a lab, through its switch's filter.
-pub fn lose_replies_with(nemesis: &mut Nemesis, replies: Option<Arc<Replies>>) {
-    nemesis.replies = replies;
-}
-
 pub(super) type Pauser = Box<dyn Fn(&[SocketAddr]) -> usize + Send>;
 
-/// Enables [`ClientFault::Pause`]. `pause` gets the addresses of the proxies whose clients must be paused. It resumes
-/// all other clients, and returns how many processes are paused.
-pub fn pause_clients_with(nemesis: &mut Nemesis, pause: impl Fn(&[SocketAddr]) -> usize + Send + 'static) {
-    nemesis.pause_clients = Some(Box::new(pause));
-}
-
 impl Nemesis {
+    /// Lets `nemesis` lose replies between the nodes of a lab, through its switch's filter.
+    pub fn lose_replies_with(&mut self, replies: Option<Arc<Replies>>) {
+        self.replies = replies;
+    }
+
+    /// Enables [`ClientFault::Pause`]. `pause` gets the addresses of the proxies whose clients must be paused. It resumes
+    /// all other clients, and returns how many processes are paused.
+    pub fn pause_clients_with(&mut self, pause: impl Fn(&[SocketAddr]) -> usize + Send + 'static) {
+        self.pause_clients = Some(Box::new(pause));
+    }
+
     /// Starts a proxy for the clients of `node`, which listens at `address`. Returns the address to which clients must
     /// connect for [`FaultKind::Clients`] to reach them.
     ///

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use super::{LEADER_TIMEOUT, Nemesis, NemesisError};
 use crate::backend::admin::View;
 use crate::fault::effect::ProcessChange;
-use crate::fault::events::FaultId;
 use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
+use crate::fault::record::FaultId;
 
 /// How long to wait for an election after the leader is killed. Slow failure detectors take seconds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);

@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use super::{DiskState, KILLED, Nemesis, NemesisError};
 use crate::fault::effect::{Effect, ProcessChange};
-use crate::fault::events::FaultId;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
+use crate::fault::record::FaultId;
 
 impl Nemesis {
     /// The desired state of the links: the sum of the active faults.

@@ -1,20 +1,12 @@
 //! Detects nodes that exit by themselves, and decides whether a fault explains it.
 
 use super::{DiskState, KILLED, LAST_WORDS, Nemesis};
-use crate::fault::events::Record;
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::Probe;
+use crate::fault::record::Record;
 
 /// Whether a node that has just exited with this status logged a panic.
 pub(super) type PanicDetector = Box<dyn Fn(&NodeId, Option<EndStatus>) -> bool + Send>;
-
-/// Lets `nemesis` recognize the panics that an exit status does not show.
-pub fn detect_panics(
-    nemesis: &mut Nemesis,
-    detector: impl Fn(&NodeId, Option<EndStatus>) -> bool + Send + 'static,
-) {
-    nemesis.has_panicked = Box::new(detector);
-}
 
 /// Whether the status is that of a panic, an abort or a fatal signal. Some exit codes are ambiguous: a Go panic, for
 /// example, exits with 2.
@@ -26,6 +18,11 @@ fn is_abnormal(status: Option<EndStatus>) -> bool {
 }
 
 impl Nemesis {
+    /// Lets `nemesis` recognize the panics that an exit status does not show.
+    pub fn detect_panics(&mut self, detector: impl Fn(&NodeId, Option<EndStatus>) -> bool + Send + 'static) {
+        self.has_panicked = Box::new(detector);
+    }
+
     /// Reports nodes that exited on their own. An exit that a disk fault explains is not a crash, and the next
     /// enforcement restarts that node.
     pub(super) fn notice_crashes(&mut self) {

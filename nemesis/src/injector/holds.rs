@@ -13,10 +13,10 @@ use super::{Active, Nemesis, NemesisError, millis};
 use crate::backend::latch::{Caught, Latch};
 use crate::backend::{DiskTrap, Unsupported};
 use crate::fault::effect::Effect;
-use crate::fault::events::{Applied, Record};
 use crate::fault::function::Function;
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
+use crate::fault::record::{Applied, Record};
 use crate::fault::target::Target;
 use crate::fault::{During, FaultKind, FaultSpec, FileCall, HoldPoint, Meanwhile};
 
@@ -122,7 +122,7 @@ impl ArmedHold {
         let (instances, effect) = (nemesis.backend.instances(), Effect::default());
         let entry = nemesis
             .journal
-            .begin_on(instances.clone(), fault, &effect, &description, None)?;
+            .begin(instances.clone(), fault, &effect, &description, None)?;
         let applied = Applied {
             id: entry.id,
             fault: fault.clone(),
@@ -162,21 +162,21 @@ impl Drop for ArmedHold {
     }
 }
 
-/// Tells `nemesis` that the nodes exit on purpose when a file call hangs, so that such an exit during a hold is
-/// expected.
-pub fn expect_exits_on_stall(nemesis: &mut Nemesis) {
-    nemesis.exits_on_stall = true;
-}
-
-/// Returns the traced functions, each with whether it has run on any node.
-///
-/// # Errors
-/// If no function is traced. The error gives the reason.
-pub fn traced_functions(nemesis: &Nemesis) -> Result<Vec<(Function, bool)>, String> {
-    nemesis.backend.traced_functions()
-}
-
 impl Nemesis {
+    /// Tells `nemesis` that the nodes exit on purpose when a file call hangs, so that such an exit during a hold is
+    /// expected.
+    pub fn expect_exits_on_stall(&mut self) {
+        self.exits_on_stall = true;
+    }
+
+    /// Returns the traced functions, each with whether it has run on any node.
+    ///
+    /// # Errors
+    /// If no function is traced. The error gives the reason.
+    pub fn traced_functions(&self) -> Result<Vec<(Function, bool)>, String> {
+        self.backend.traced_functions()
+    }
+
     pub(super) fn can_hold(&self, hold: &FaultKind) -> Result<(), Unsupported> {
         let needs_no_run = matches!(hold, FaultKind::Hold {
             point: HoldPoint::Call { .. } | HoldPoint::Connection { .. } | HoldPoint::Function { .. },
@@ -207,7 +207,7 @@ impl Nemesis {
     }
 
     fn can_hold_function(&self, name: &str) -> Result<(), Unsupported> {
-        let all = traced_functions(self).map_err(|why| {
+        let all = self.traced_functions().map_err(|why| {
             Unsupported::new(
                 format!("no function can be held: {why}"),
                 "start the cluster with `workloads up --functions PATTERN`",

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use super::{Active, Nemesis, NemesisError};
-use crate::fault::events::FaultId;
 use crate::fault::node::NodeId;
+use crate::fault::record::FaultId;
 use crate::injector::journal::Instances;
 
 impl Nemesis {

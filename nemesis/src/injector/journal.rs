@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::FaultSpec;
 use crate::fault::effect::Effect;
-use crate::fault::events::FaultId;
 use crate::fault::node::NodeId;
+use crate::fault::record::FaultId;
 
 /// See [`Backend::instances`](crate::Backend::instances).
 pub(crate) type Instances = BTreeMap<NodeId, String>;
@@ -83,7 +83,7 @@ pub enum JournalError {
 
 /// An open journal. While it is open no other process can open it.
 #[derive(Debug)]
-pub struct Journal {
+pub(crate) struct Journal {
     path: PathBuf,
     file: Flock<File>,
     next: u64,
@@ -92,8 +92,9 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// As [`Journal::open`], with the instances that each fault was applied to.
-    pub(crate) fn open_with_instances(path: &Path) -> Result<(Journal, Vec<Begun>), JournalError> {
+    /// Opens or creates the journal at `path`, and returns its faults that have begun and not ended. Fails if another
+    /// process has it open, it cannot be written, or is damaged.
+    pub(crate) fn open(path: &Path) -> Result<(Journal, Vec<Begun>), JournalError> {
         let io = |source| JournalError::Io {
             path: path.to_owned(),
             source,
@@ -140,22 +141,18 @@ impl Journal {
     ///
     /// # Errors
     /// Those of [`Journal::open`].
-    pub fn is_free(path: &Path) -> Result<(), JournalError> {
-        Journal::open_with_instances(path).map(drop)
+    pub(crate) fn is_free(path: &Path) -> Result<(), JournalError> {
+        Journal::open(path).map(drop)
     }
 
     /// The ID of the next fault.
-    pub fn next(&self) -> u64 {
+    pub(crate) fn next(&self) -> u64 {
         self.next
     }
 
-    /// The journal's path.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// As [`Journal::begin`], for a fault that applies to these instances only.
-    pub(crate) fn begin_on(
+    /// Records that a fault is about to be applied to these instances. Returns once the record is on disk; after an
+    /// error, the fault must not be applied.
+    pub(crate) fn begin(
         &mut self,
         instances: Instances,
         fault: &FaultSpec,
@@ -182,7 +179,7 @@ impl Journal {
     ///
     /// # Errors
     /// If it could not be written.
-    pub fn amend(&mut self, id: FaultId, effect: &Effect) -> Result<(), JournalError> {
+    pub(crate) fn amend(&mut self, id: FaultId, effect: &Effect) -> Result<(), JournalError> {
         self.write(&Line::Amend {
             id,
             effect: effect.clone(),
@@ -193,7 +190,7 @@ impl Journal {
     ///
     /// # Errors
     /// If it could not be written.
-    pub fn end(&mut self, id: FaultId) -> Result<(), JournalError> {
+    pub(crate) fn end(&mut self, id: FaultId) -> Result<(), JournalError> {
         self.write(&Line::End { id })
     }
 
@@ -244,11 +241,10 @@ fn replay(text: &[u8]) -> Result<(Vec<Begun>, u64), (usize, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::Fault;
     use crate::fault::target::Target;
 
-    fn kill() -> Fault {
-        Fault::from(&FaultSpec::from(crate::FaultKind::Kill { target: Target::One }))
+    fn kill() -> FaultSpec {
+        FaultSpec::from(crate::FaultKind::Kill { target: Target::One })
     }
 
     #[test]
@@ -256,12 +252,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let path = dir.path().join("journal");
         let (mut journal, held) = Journal::open(&path).expect("opens");
-        assert_eq!(held, Vec::new());
+        assert!(held.is_empty());
         let first = journal
-            .begin(&kill(), &Effect::default(), "n1", None)
+            .begin(Instances::new(), &kill(), &Effect::default(), "n1", None)
             .expect("writes");
         let second = journal
-            .begin(&kill(), &Effect::default(), "n2", None)
+            .begin(Instances::new(), &kill(), &Effect::default(), "n2", None)
             .expect("writes");
         journal.end(first.id).expect("writes");
         assert!(
@@ -270,9 +266,9 @@ mod tests {
         );
         drop(journal);
         let (mut journal, held) = Journal::open(&path).expect("opens");
-        assert_eq!(held, vec![second.clone()]);
+        assert_eq!(Vec::from_iter(held.iter().map(|it| &it.entry)), [&second]);
         let third = journal
-            .begin(&kill(), &Effect::default(), "n3", None)
+            .begin(Instances::new(), &kill(), &Effect::default(), "n3", None)
             .expect("writes");
         assert!(third.id > second.id, "numbers are never given twice");
     }
@@ -283,7 +279,7 @@ mod tests {
         let path = dir.path().join("journal");
         let (mut journal, _) = Journal::open(&path).expect("opens");
         journal
-            .begin(&kill(), &Effect::default(), "n1", None)
+            .begin(Instances::new(), &kill(), &Effect::default(), "n1", None)
             .expect("writes");
         drop(journal);
         let whole = std::fs::read(&path).expect("readable");

@@ -9,9 +9,9 @@ use super::{Active, LEADER_TIMEOUT, Nemesis, NemesisError};
 use crate::backend::Unsupported;
 use crate::backend::admin::AdminClient;
 use crate::fault::effect::Effect;
-use crate::fault::events::Record;
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
+use crate::fault::record::Record;
 use crate::fault::{Ability, FaultKind, MembershipChange};
 
 /// Interval for polling the member list, and for retrying to add a node that is still starting.
@@ -32,25 +32,25 @@ pub struct Rejoin {
     pub add_first: bool,
 }
 
-/// Tells `nemesis` how the members of its cluster return.
-pub fn set_rejoin(nemesis: &mut Nemesis, rejoin: Rejoin) {
-    nemesis.rejoin = Some(rejoin);
-}
-
-/// Defines the action `name`, which asks the leader to transfer its leadership to the node that the action targets.
-/// Unlike the membership fault, the action does not wait for that node to become the leader, so other faults can
-/// interrupt the transfer. Does nothing if the nemesis has no admin client.
-pub fn define_handover(nemesis: &mut Nemesis, name: &str) {
-    if let Some(admin) = nemesis.admin.clone() {
-        nemesis.define_action(name, move |node| {
-            admin
-                .change(MembershipChange::Transfer, node, LEADER_TIMEOUT)
-                .map(drop)
-        });
-    }
-}
-
 impl Nemesis {
+    /// Tells `nemesis` how the members of its cluster return.
+    pub fn set_rejoin(&mut self, rejoin: Rejoin) {
+        self.rejoin = Some(rejoin);
+    }
+
+    /// Defines the action `name`, which asks the leader to transfer its leadership to the node that the action targets.
+    /// Unlike the membership fault, the action does not wait for that node to become the leader, so other faults can
+    /// interrupt the transfer. Does nothing if the nemesis has no admin client.
+    pub fn define_handover(&mut self, name: &str) {
+        if let Some(admin) = self.admin.clone() {
+            self.define_action(name, move |node| {
+                admin
+                    .change(MembershipChange::Transfer, node, LEADER_TIMEOUT)
+                    .map(drop)
+            });
+        }
+    }
+
     fn needs_empty_disk(&self) -> bool {
         self.rejoin.is_some_and(|it| it.empty_disk)
             && self.nodes().len() > 1

@@ -2,11 +2,11 @@
 
 pub(crate) mod action;
 mod apply;
-pub(crate) mod clients;
+mod clients;
 mod dependencies;
 mod election;
 mod enforce;
-pub(crate) mod exits;
+mod exits;
 pub(crate) mod holds;
 mod inherited;
 mod instances;
@@ -14,7 +14,6 @@ pub(crate) mod journal;
 mod losses;
 pub(crate) mod membership;
 mod periodic;
-pub(crate) mod released;
 mod resolve;
 pub(crate) mod supervisor;
 pub(crate) mod ticker;
@@ -35,12 +34,12 @@ use crate::backend::lab::replies::Replies;
 use crate::backend::proxy::Proxy;
 use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
 use crate::fault::effect::Effect;
-use crate::fault::events::{Applied, FaultId, InForce, Record, Status};
 use crate::fault::grudge::ShapeError;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
-use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, FaultSpec, Trigger};
+use crate::fault::record::{FaultId, InForce, Record, Status};
+use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, Trigger};
 use crate::injector::journal::{Entry, Instances, Journal, JournalError};
 
 /// The state of a process that the nemesis killed.
@@ -52,7 +51,7 @@ const KILLED: NodeState = NodeState::Dead {
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before a failed undo or enforcement is retried.
 const AGAIN: Duration = Duration::from_secs(2);
-/// See [`Nemesis::set_member_patience`].
+/// See [`Nemesis::set_member_timeout`].
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long after a disk fault ends a node's exit is still attributed to it.
 const LAST_WORDS: Duration = Duration::from_secs(2);
@@ -230,13 +229,18 @@ impl Active {
 }
 
 impl Nemesis {
+    /// A number that grows with each fault, or `None` while a fault is active.
+    pub fn faults_if_calm(&self) -> Option<u64> {
+        self.active.is_empty().then(|| self.journal.next())
+    }
+
     /// Creates a nemesis for the cluster behind `backend`, with its journal at `journal`. Faults that a crashed
     /// process left there stay active until undone: see [`Nemesis::heal`]. `seed` determines every random choice.
     ///
     /// # Errors
     /// If another nemesis holds the journal, or it is damaged or not writable.
     pub fn new(backend: Box<dyn Backend>, journal: &Path, seed: u64) -> Result<Nemesis, NemesisError> {
-        let (mut journal, found) = Journal::open_with_instances(journal)?;
+        let (mut journal, found) = Journal::open(journal)?;
         // A sync can take longer than an election, and would make the fault that waits for it late.
         journal.needs_sync = backend.name() != "lab";
         let choices = journal.next();
@@ -283,18 +287,20 @@ impl Nemesis {
     }
 
     /// Sets the client for leader queries and membership changes.
-    pub fn set_asker(&mut self, admin: AdminClient) {
+    pub fn set_admin(&mut self, admin: AdminClient) {
         self.admin = Some(Arc::new(admin));
     }
 
     /// Sets the timeout for a membership request, and for the member list to show the change. The default is 20 s,
     /// because a new member first copies all data.
-    pub fn set_member_patience(&mut self, timeout: Duration) {
+    pub fn set_member_timeout(&mut self, timeout: Duration) {
         self.member_timeout = timeout;
     }
 
-    /// See [`Nemesis::observe`].
-    pub(crate) fn add_observer(&mut self, mut observer: impl FnMut(&Record) + Send + 'static) {
+    /// Calls `observer` with every [`Record`], whether a schedule, the control socket or a timer caused it. Nodes
+    /// that crashed earlier and are still dead are reported immediately. The observer runs with the nemesis locked
+    /// and must not call back into it.
+    pub fn observe(&mut self, mut observer: impl FnMut(&Record) + Send + 'static) {
         for (node, state) in &self.crashed {
             let node = node.clone();
             let status = state.end_status();
@@ -353,7 +359,8 @@ impl Nemesis {
         rng
     }
 
-    fn active_faults(&self) -> Vec<InForce> {
+    /// The active faults.
+    pub fn in_force(&self) -> Vec<InForce> {
         let now = Instant::now();
         self.active
             .iter()
@@ -369,8 +376,8 @@ impl Nemesis {
             .collect()
     }
 
-    /// See [`Nemesis::status`].
-    pub(crate) fn survey(&mut self) -> Result<Status, NemesisError> {
+    /// Probes every process and every link, and finds the leader.
+    pub fn status(&mut self) -> Result<Status, NemesisError> {
         self.notice_removals()?;
         let nodes = self.backend.nodes().to_vec();
         let states = nodes
@@ -391,7 +398,7 @@ impl Nemesis {
             nodes: states,
             links,
             reach,
-            faults: self.active_faults(),
+            faults: self.in_force(),
         })
     }
 
@@ -428,21 +435,6 @@ impl Nemesis {
         let wanted = self.active.iter().filter(|active| wanted(active));
         wanted.map(|active| active.entry.id).collect()
     }
-}
-
-/// As [`Nemesis::inject`], with Ordeal's own record.
-pub fn inject(nemesis: &mut Nemesis, fault: &FaultSpec) -> Result<Applied, NemesisError> {
-    nemesis.apply_fault(fault, None)
-}
-
-/// As [`Nemesis::observe`], with Ordeal's own records.
-pub fn observe(nemesis: &mut Nemesis, observer: impl FnMut(&Record) + Send + 'static) {
-    nemesis.add_observer(observer);
-}
-
-/// A number that grows with each fault, or `None` while a fault is active.
-pub fn faults_if_calm(nemesis: &Nemesis) -> Option<u64> {
-    nemesis.active.is_empty().then(|| nemesis.journal.next())
 }
 
 fn all_pairs(links: &LinkMatrix) -> Vec<(NodeId, NodeId)> {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use super::{AGAIN, Active, Nemesis};
 use crate::fault::FaultKind;
 use crate::fault::effect::ProcessChange;
-use crate::fault::events::FaultId;
 use crate::fault::node::NodeId;
+use crate::fault::record::FaultId;
 
 impl Nemesis {
     /// Does the work that is due: undoes expired faults, toggles flapping links and crash loops, continues rolling
@@ -77,7 +77,7 @@ impl Nemesis {
 
     /// Undoes an expired fault. A failure is reported, and retried later.
     fn end(&mut self, id: FaultId) {
-        if let Err(error) = self.undo_fault(id) {
+        if let Err(error) = self.undo(id) {
             self.trouble(format!("could not undo {id}: {error}"));
         }
     }

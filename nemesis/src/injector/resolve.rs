@@ -27,7 +27,7 @@ impl Nemesis {
     }
 
     /// Whether this fault can be applied here.
-    pub(super) fn supports(&self, fault: &FaultSpec) -> Result<(), Unsupported> {
+    pub fn supports(&self, fault: &FaultSpec) -> Result<(), Unsupported> {
         match &fault.kind {
             _ if fault.trigger.is_some() => Err(Unsupported::new(
                 "the nemesis alone does not wait for events",

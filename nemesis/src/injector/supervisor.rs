@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::{KILLED, Nemesis, NemesisError};
-use crate::fault::events::Record;
 use crate::fault::node::{EndStatus, NodeId};
+use crate::fault::record::Record;
 
 /// The time from an exit to the next start.
 const DELAY: Duration = Duration::from_millis(500);
@@ -62,36 +62,36 @@ fn is_success(status: Option<EndStatus>) -> bool {
     status == Some(EndStatus::Exited(0))
 }
 
-/// Puts `node` under a supervisor. A panic or a fatal signal is still a crash.
-pub fn supervise(nemesis: &mut Nemesis, node: &NodeId, policy: RestartPolicy) {
-    let supervised = Supervised {
-        policy,
-        last_exit: None,
-        failures: 0,
-    };
-    nemesis.supervisor.0.insert(node.clone(), supervised);
-}
-
-/// Kills a supervised node whose liveness probe fails, and starts it again.
-///
-/// # Errors
-/// If it cannot be killed or started.
-pub fn restart_unresponsive(nemesis: &mut Nemesis, node: &NodeId) -> Result<(), NemesisError> {
-    if nemesis.held.contains_key(node) {
-        return Ok(());
-    }
-    nemesis.held.insert(node.clone(), KILLED);
-    nemesis.backend.kill(node)?;
-    nemesis.notify(&Record::Ended {
-        node: node.clone(),
-        status: None,
-        reason: "its supervisor restarts it when its liveness probe fails".to_owned(),
-        certain: true,
-    });
-    nemesis.enforce().map(drop)
-}
-
 impl Nemesis {
+    /// Puts `node` under a supervisor. A panic or a fatal signal is still a crash.
+    pub fn supervise(&mut self, node: &NodeId, policy: RestartPolicy) {
+        let supervised = Supervised {
+            policy,
+            last_exit: None,
+            failures: 0,
+        };
+        self.supervisor.0.insert(node.clone(), supervised);
+    }
+
+    /// Kills a supervised node whose liveness probe fails, and starts it again.
+    ///
+    /// # Errors
+    /// If it cannot be killed or started.
+    pub fn restart_unresponsive(&mut self, node: &NodeId) -> Result<(), NemesisError> {
+        if self.held.contains_key(node) {
+            return Ok(());
+        }
+        self.held.insert(node.clone(), KILLED);
+        self.backend.kill(node)?;
+        self.notify(&Record::Ended {
+            node: node.clone(),
+            status: None,
+            reason: "its supervisor restarts it when its liveness probe fails".to_owned(),
+            certain: true,
+        });
+        self.enforce().map(drop)
+    }
+
     /// Whether a supervised node has exited, and should be started now.
     pub(super) fn is_supervised_due_to_start(&self) -> bool {
         self.supervisor.0.iter().any(|(node, supervised)| {

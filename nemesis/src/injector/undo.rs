@@ -5,9 +5,9 @@ use std::time::Instant;
 use super::{AGAIN, Active, Nemesis, NemesisError, all_pairs};
 use crate::fault::FaultKind;
 use crate::fault::effect::{Effect, ProcessChange};
-use crate::fault::events::{FaultId, Healed, Record, Undone};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
+use crate::fault::record::{FaultId, Healed, Record, Undone};
 use crate::fault::target::Target;
 use crate::injector::journal::Entry;
 
@@ -81,8 +81,9 @@ impl Nemesis {
         nodes.iter().map(|node| self.look_at_process(node)).collect()
     }
 
-    /// See [`Nemesis::undo`].
-    pub(crate) fn undo_fault(&mut self, id: FaultId) -> Result<Undone, NemesisError> {
+    /// Undoes one fault and verifies the result. If that fails, the fault is no longer enforced, and the undo is
+    /// retried later.
+    pub fn undo(&mut self, id: FaultId) -> Result<Undone, NemesisError> {
         // Detect exits while the fault that may explain them is still active.
         self.notice_crashes();
         let active = self.find(id).ok_or(NemesisError::NotInForce(id))?;
@@ -179,8 +180,9 @@ impl Nemesis {
         Ok(())
     }
 
-    /// See [`Nemesis::heal`].
-    pub(crate) fn undo_all(&mut self) -> Result<Healed, NemesisError> {
+    /// Undoes every active fault, including those found in the journal, and verifies the whole cluster. Returns the
+    /// first error, after every fault has been tried.
+    pub fn heal(&mut self) -> Result<Healed, NemesisError> {
         self.notice_removals()?;
         let mut undone = Vec::new();
         let mut failed = None;
@@ -190,7 +192,7 @@ impl Nemesis {
         };
         let (of_members, others) = (self.ids(changes_members), self.ids(|it| !changes_members(it)));
         for id in others.into_iter().rev().chain(of_members.into_iter().rev()) {
-            match self.undo_fault(id) {
+            match self.undo(id) {
                 Ok(one) => undone.push(one),
                 Err(error) => failed = failed.or(Some(error)),
             }

@@ -3,7 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub use rustls::ClientConfig;
+pub use rustls::pki_types::ServerName;
 use serde::{Deserialize, Serialize};
+
+pub use super::tls::tls_config;
 
 /// Installs the TLS provider. Call it before building a reqwest client. Later calls have no effect.
 pub fn ready() {
@@ -47,4 +51,15 @@ impl Identity {
             io::Error::new(io::ErrorKind::InvalidData, problem)
         })
     }
+}
+
+/// The TLS settings of an HTTP client; see [`tls_config`].
+///
+/// # Errors
+/// If a file cannot be used.
+pub fn https_config(identity: Option<&Identity>, ca: Option<&Path>) -> io::Result<ClientConfig> {
+    ready();
+    let mut config = tls_config(identity.map(|files| (&*files.certificate, &*files.key)), ca)?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(config)
 }

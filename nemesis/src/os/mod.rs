@@ -1,15 +1,17 @@
 //! Operating-system helpers that know nothing about faults.
 
+mod confirm;
 pub mod current_exe;
 pub mod https;
-#[doc(hidden)]
-pub mod internal;
 pub(crate) mod namespace;
-pub(crate) mod node_log;
+pub mod node_log;
 pub mod out;
 pub(crate) mod process_tree;
-pub(crate) mod ptrace;
+pub mod ptrace;
 pub mod scheduling;
-pub(crate) mod search_path;
+pub mod search_path;
+pub mod shell;
 pub mod signals;
 mod tls;
+
+pub use confirm::confirm;

@@ -1,7 +1,6 @@
 //! Named faults and presets, as used by `--nemesis` and `nemesis plan`.
 
 use super::triggered;
-use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape};
 use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::fault::node::NodeId;
@@ -10,6 +9,7 @@ use crate::fault::{
     ClientFault, ClockFault, Damage, DiskFault, During, FaultKind, FaultSpec, HoldPoint, Meanwhile,
     MembershipChange, StormPart,
 };
+use units::Span;
 
 /// A named set of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +24,8 @@ pub struct Preset {
     pub purpose: &'static str,
 }
 
-/// The presets of the first release; [`Preset::all`] has the later ones too.
-pub static PRESETS: [Preset; 6] = [
+/// Every preset.
+pub static PRESETS: [Preset; 8] = [
     Preset {
         name: "gentle",
         faults: &["partition-one", "kill-one", "pause-one"],
@@ -90,27 +90,25 @@ pub static PRESETS: [Preset; 6] = [
         at_once: 2,
         purpose: "membership changes while nodes fail",
     },
+    Preset {
+        name: "triggered",
+        faults: &[
+            "hold-fsync",
+            "torn-write-at-fsync",
+            "kill-at-rejoin",
+            "power-failure-at-rejoin",
+            "power-failure-at-leader-change",
+        ],
+        at_once: 1,
+        purpose: "crashes during syncs, recoveries and elections",
+    },
+    Preset {
+        name: "fsync-errors",
+        faults: &["fsync-error", "power-failure"],
+        at_once: 1,
+        purpose: "failed fsyncs, then power failures that lose the pages of those fsyncs",
+    },
 ];
-
-static TRIGGERED: Preset = Preset {
-    name: "triggered",
-    faults: &[
-        "hold-fsync",
-        "torn-write-at-fsync",
-        "kill-at-rejoin",
-        "power-failure-at-rejoin",
-        "power-failure-at-leader-change",
-    ],
-    at_once: 1,
-    purpose: "crashes during syncs, recoveries and elections",
-};
-
-static FSYNC_ERRORS: Preset = Preset {
-    name: "fsync-errors",
-    faults: &["fsync-error", "power-failure"],
-    at_once: 1,
-    purpose: "failed fsyncs, then power failures that lose the pages of those fsyncs",
-};
 
 /// The names that [`specs_named`] accepts besides [`triggered_names`](triggered::triggered_names), for help and
 /// messages.
@@ -160,7 +158,7 @@ pub const FAULT_NAMES: [&str; 42] = [
 ];
 
 /// Further names that [`specs_named`] accepts. A fault of the same name in a system file takes precedence.
-pub const LATER_FAULT_NAMES: &[&str] = &[
+pub const OVERRIDABLE_FAULT_NAMES: &[&str] = &[
     "lost-reply",
     "hang-up",
     "connection-reset",
@@ -180,14 +178,9 @@ pub const LATER_FAULT_NAMES: &[&str] = &[
 ];
 
 impl Preset {
-    /// Every preset.
-    pub fn all() -> impl Iterator<Item = &'static Preset> {
-        PRESETS.iter().chain([&TRIGGERED, &FSYNC_ERRORS])
-    }
-
     /// The preset of this name.
     pub fn named(name: &str) -> Option<&'static Preset> {
-        Preset::all().find(|preset| preset.name == name)
+        PRESETS.iter().find(|preset| preset.name == name)
     }
 
     /// Its faults, as one family for each name.
@@ -478,7 +471,7 @@ mod tests {
     fn every_name_stands_for_something() {
         let names = [
             FAULT_NAMES.map(str::to_owned).into(),
-            LATER_FAULT_NAMES.iter().map(ToString::to_string).collect(),
+            OVERRIDABLE_FAULT_NAMES.iter().map(ToString::to_string).collect(),
             triggered::triggered_names(),
         ]
         .concat();
@@ -488,7 +481,7 @@ mod tests {
                 "{name}"
             );
         }
-        for preset in Preset::all() {
+        for preset in PRESETS.iter() {
             for name in preset.faults {
                 assert!(
                     names.iter().any(|known| known == name),

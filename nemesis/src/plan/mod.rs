@@ -5,7 +5,6 @@
 //! plan ends with a fault-free period.
 
 mod catalogue;
-mod released;
 mod triggered;
 
 use std::collections::BTreeSet;
@@ -17,17 +16,15 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 
-use crate::fault::duration::Span;
 use crate::fault::{FaultKind, FaultSpec, Trigger};
+use units::Span;
 
-pub use catalogue::{FAULT_NAMES, LATER_FAULT_NAMES, PRESETS, Preset, specs_named};
-pub use released::{Plan, PlanOptions, Step, faults_named};
+pub use catalogue::{FAULT_NAMES, OVERRIDABLE_FAULT_NAMES, PRESETS, Preset, specs_named};
 pub use triggered::triggered_names;
 
 /// One step of a plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct FaultStep {
     /// Start time within the run. A fault with a [trigger](FaultSpec::trigger) starts to wait for its event then.
     pub at: Span,
@@ -54,7 +51,6 @@ impl FaultStep {
 /// A schedule of faults.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct FaultPlan {
     /// The seed that it was made from.
     pub seed: u64,
@@ -66,7 +62,6 @@ pub struct FaultPlan {
 
 /// Options for generating a plan.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct FaultPlanOptions {
     /// The faults to choose from, grouped by family (all variants of `kill` are one family). Every family is used
     /// before any repeats, starting with one of each kind. Faults within a family also take turns.
@@ -215,19 +210,6 @@ impl FaultPlan {
         self.steps = self.steps.drain(..).flat_map(with_provocation).collect();
     }
 
-    /// The starts and ends of the steps, in order. At the same instant, ends come first.
-    fn events(&self) -> Vec<(Span, PlanEvent)> {
-        let mut events = Vec::new();
-        for (number, step) in self.steps.iter().enumerate() {
-            events.push((step.at, PlanEvent::Begin(number)));
-            if step.lasting.0 > Duration::ZERO {
-                events.push((Span(step.at.0 + step.lasting.0), PlanEvent::End(number)));
-            }
-        }
-        events.sort();
-        events
-    }
-
     /// When the last fault ends.
     pub fn calm_from(&self) -> Span {
         Span(
@@ -306,15 +288,6 @@ impl<T: Copy> Deck<T> {
         }
         self.left.pop().expect("nobody asks an empty deck")
     }
-}
-
-/// The start or end of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PlanEvent {
-    /// The fault of this step is to be undone.
-    End(usize),
-    /// The fault of this step (counted from 0) is to be applied.
-    Begin(usize),
 }
 
 impl FaultPlanOptions {
@@ -424,16 +397,14 @@ mod tests {
                     plan.steps.iter().all(|step| step.at >= options.first),
                     "seed {seed}: {plan}"
                 );
-                let (mut now, mut most) = (0usize, 0usize);
-                for (_, event) in plan.events() {
-                    match event {
-                        PlanEvent::End(_) => now -= 1,
-                        PlanEvent::Begin(k) if plan.steps[k].lasting.0 > Duration::ZERO => now += 1,
-                        PlanEvent::Begin(_) => {}
-                    }
-                    most = most.max(now);
-                }
-                assert!(now == 0 && most <= at_once, "seed {seed}: {most} at once");
+                let active_at = |at: Span| {
+                    let steps = plan.steps.iter();
+                    steps
+                        .filter(|it| it.at <= at && at.0 < it.at.0 + it.lasting.0)
+                        .count()
+                };
+                let most = plan.steps.iter().map(|it| active_at(it.at)).max().unwrap_or(0);
+                assert!(most <= at_once, "seed {seed}: {most} at once");
             }
         }
     }

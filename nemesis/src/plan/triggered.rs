@@ -1,9 +1,9 @@
 //! Named faults that wait for an event, such as `kill-at-rejoin`.
 
-use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape};
 use crate::fault::target::Target;
 use crate::fault::{Event, FaultKind, FaultSpec, Side, Trigger};
+use units::Span;
 
 /// The values of `FAULT` in the names `FAULT-at-EVENT`.
 const FAULTS: [&str; 5] = ["kill", "pause", "partition", "power-failure", "torn-write"];

@@ -6,18 +6,20 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use nemesis::cluster_file::{BackendKind, ClusterFile, ClusterNode, JOURNAL_NAME};
-use nemesis::fault::{Ability, Fault};
-use nemesis::lab::{Lab, NodeSpec, address_of};
-use nemesis::requests::Requests;
-use nemesis::site::Site;
-use nemesis::ssh::{SshBackend, SshCluster, SshError};
+use nemesis::backend::admin::Requests;
+use nemesis::backend::lab::{Lab, NodeSpec, address_of};
+use nemesis::backend::ssh::{SshBackend, SshCluster, SshError};
+use nemesis::control::attach::Site;
+use nemesis::control::cluster_file::{BackendKind, ClusterFile, JOURNAL_NAME};
+use nemesis::fault::node::ClusterNode;
+use nemesis::fault::{Ability, FaultSpec};
 use nemesis::{Backend, Nemesis, NodeId, NodeState};
 use nix::mount::{MsFlags, mount};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::node::ask;
+use nemesis::backend::lab::Launch;
 
 const PORT: u16 = 7000;
 /// A timeout that is generous even on a busy machine.
@@ -64,20 +66,16 @@ pub(crate) fn specs(folder: &Path) -> Vec<NodeSpec> {
         let id = NodeId::numbered(place + 1);
         let dir = folder.join(id.as_str());
         std::fs::create_dir_all(dir.join("data")).expect("a folder");
+        let args = vec![
+            "-D".into(),
+            "-e".into(),
+            "-f".into(),
+            folder.join("sshd_config").into(),
+        ];
         NodeSpec {
-            program: SSHD.into(),
-            args: vec![
-                "-D".into(),
-                "-e".into(),
-                "-f".into(),
-                folder.join("sshd_config").into(),
-            ],
-            env: Vec::new(),
             data: dir.join("unused"),
             log: dir.join("sshd.log"),
-            dir,
-            forward: Vec::new(),
-            id,
+            ..NodeSpec::new(id, dir, Launch::new(SSHD.into(), args, Vec::new()))
         }
     };
     (0..NODES).map(spec).collect()
@@ -144,7 +142,7 @@ fn until(what: &str, mut done: impl FnMut() -> bool) {
     }
 }
 
-fn fault(json: &str) -> Fault {
+fn fault(json: &str) -> FaultSpec {
     serde_json::from_str(json).expect("a fault")
 }
 
@@ -227,10 +225,10 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
 
     // After a nemesis crashes, the next one finds its journal.
     nemesis
-        .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
+        .inject(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#), None)
         .expect("applies");
     nemesis
-        .apply(&fault(r#"{"fault":"kill","target":"n3"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"n3"}"#), None)
         .expect("kills");
     drop(nemesis);
     let site = Site::Machines {
@@ -271,7 +269,7 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
 /// Cuts, loss and bandwidth limits are visible to probes, to the nodes and in the rules.
 fn links(nemesis: &mut Nemesis, file: &ClusterFile) {
     let applied = nemesis
-        .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
+        .inject(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#), None)
         .expect("applies");
     assert!(applied.bit && applied.seen.len() == 4, "{applied:?}");
     assert!(reach(1, 2).starts_with("error") && reach(3, 1).starts_with("error"));
@@ -281,9 +279,10 @@ fn links(nemesis: &mut Nemesis, file: &ClusterFile) {
     assert_eq!(table.matches("-A INPUT -j ORDEAL").count(), 1, "{table}");
     // A second fault replaces the chain instead of appending to it.
     let more = nemesis
-        .apply(&fault(
-            r#"{"fault":"partition","shape":"one n2","direction":"out"}"#,
-        ))
+        .inject(
+            &fault(r#"{"fault":"partition","shape":"one n2","direction":"out"}"#),
+            None,
+        )
         .expect("applies");
     assert!(more.bit && more.seen.len() == 2, "{more:?}");
     assert_eq!(tables(file, 1).matches("-A INPUT -j ORDEAL").count(), 1);
@@ -299,7 +298,7 @@ fn links(nemesis: &mut Nemesis, file: &ClusterFile) {
         let fault = fault(&format!(
             r#"{{"fault":"links","from":"n1","to":"n2","link":{link}}}"#
         ));
-        match (nemesis.can(ability), nemesis.apply(&fault)) {
+        match (nemesis.can(ability), nemesis.inject(&fault, None)) {
             (Ok(()), applied) => {
                 let applied = applied.expect("applies");
                 assert!(applied.bit, "{link}: {applied:?}");
@@ -317,7 +316,7 @@ fn links(nemesis: &mut Nemesis, file: &ClusterFile) {
 /// A reboot removes our rules and breaks our connections. The backend reconnects and reinstalls the rules.
 fn booted(nemesis: &mut Nemesis, file: &ClusterFile) {
     let applied = nemesis
-        .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
+        .inject(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#), None)
         .expect("applies");
     assert!(applied.bit, "{applied:?}");
     let gone = "iptables -D INPUT -j ORDEAL; iptables -F ORDEAL; iptables -X ORDEAL";
@@ -340,7 +339,7 @@ fn booted(nemesis: &mut Nemesis, file: &ClusterFile) {
 /// reinstalls all rules anyway.
 fn booted_and_restored(nemesis: &mut Nemesis, file: &ClusterFile, folder: &Path) {
     let applied = nemesis
-        .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
+        .inject(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#), None)
         .expect("applies");
     assert!(applied.bit, "{applied:?}");
     let untouched = || {
@@ -368,14 +367,14 @@ fn booted_and_restored(nemesis: &mut Nemesis, file: &ClusterFile, folder: &Path)
 
 fn processes(nemesis: &mut Nemesis, folder: &Path) {
     let paused = nemesis
-        .apply(&fault(r#"{"fault":"pause","target":"n2"}"#))
+        .inject(&fault(r#"{"fault":"pause","target":"n2"}"#), None)
         .expect("pauses");
     assert!(paused.bit, "{paused:?}");
     assert!(asked(2, "id").is_err(), "a paused node answers nobody");
     assert!(nemesis.undo(paused.id).expect("resumes").healed);
     let before = asked(2, "pid").expect("answers");
     let restarted = nemesis
-        .apply(&fault(r#"{"fault":"restart","target":"n2"}"#))
+        .inject(&fault(r#"{"fault":"restart","target":"n2"}"#), None)
         .expect("restarts");
     assert!(restarted.bit && restarted.over, "{restarted:?}");
     until("n2 serves", || asked(2, "pid").is_ok_and(|pid| pid != before));
@@ -387,9 +386,12 @@ fn processes(nemesis: &mut Nemesis, folder: &Path) {
     ] {
         let before = std::fs::read(folder.join("n3/data/log")).expect("written");
         let damaged = nemesis
-            .apply(&fault(&format!(
-                r#"{{"fault":"damage","target":"n3","damage":{damage}}}"#
-            )))
+            .inject(
+                &fault(&format!(
+                    r#"{{"fault":"damage","target":"n3","damage":{damage}}}"#
+                )),
+                None,
+            )
             .expect("damages");
         assert!(damaged.bit, "{damaged:?}");
         let after = std::fs::read(folder.join("n3/data/log")).expect("still there");

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use nemesis::fault::Fault;
-use nemesis::lab::Lab;
+use nemesis::backend::lab::Lab;
+use nemesis::fault::FaultSpec;
 use nemesis::{Nemesis, NodeId, NodeState};
 
 use crate::node::ask;
+use nemesis::fault::FaultKind;
 
 const PORT: u16 = 7000;
 /// The port of the node's second process.
@@ -29,7 +30,9 @@ pub(crate) fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) 
         .expect("it listens");
 
     let target = "n1".parse().expect("a target");
-    let paused = nemesis.apply(&Fault::Pause { target }).expect("pauses");
+    let paused = nemesis
+        .inject(&FaultSpec::from(FaultKind::Pause { target }), None)
+        .expect("pauses");
     assert!(paused.bit, "{paused:?}");
     assert_eq!(lab.state(&n1).expect("a node"), NodeState::Paused);
     assert!(
@@ -40,7 +43,9 @@ pub(crate) fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) 
     assert_eq!(ask(at(SECOND), "id", TIMEOUT).expect("answers"), name);
 
     let target = "n1".parse().expect("a target");
-    let killed = nemesis.apply(&Fault::Kill { target }).expect("kills");
+    let killed = nemesis
+        .inject(&FaultSpec::from(FaultKind::Kill { target }), None)
+        .expect("kills");
     assert!(killed.bit, "{killed:?}");
     assert!(second("id").is_err(), "the whole machine is dead");
     assert!(nemesis.undo(killed.id).expect("starts it").healed);

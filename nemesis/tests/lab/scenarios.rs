@@ -5,13 +5,14 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use nemesis::fault::Fault;
-use nemesis::lab::{self, Forwarding, Lab, LabOptions, Net, NodeSpec, address_of};
-use nemesis::node::EndStatus;
+use nemesis::backend::lab::{self, Forwarding, Lab, LabOptions, Net, NodeSpec, address_of};
+use nemesis::fault::FaultSpec;
+use nemesis::fault::node::EndStatus;
 use nemesis::{Ability, Backend, Direction, Nemesis, NodeId, NodeState, Target};
 
 use crate::node::ask;
 use crate::{machines, process_tree};
+use nemesis::fault::FaultKind;
 
 const PORT: u16 = 7000;
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,11 +40,11 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
         specs(folder, 5)
     };
     match name {
-        "broken" => specs[2].args[1] = "broken".into(),
-        "missing" => specs[2].program = "/nonexistent/program".into(),
+        "broken" => specs[2].main().args[1] = "broken".into(),
+        "missing" => specs[2].main().program = "/nonexistent/program".into(),
         "replaced" => {
             copy_ourselves(&folder.join("program"));
-            specs[1].program = folder.join("program");
+            specs[1].main().program = folder.join("program");
         }
         "port-in-use" => specs[1].forward[0].host_port = taken_port(folder),
         _ => {}
@@ -115,18 +116,16 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
 fn specs(folder: &Path, n: usize) -> Vec<NodeSpec> {
     let spec = |place: usize| {
         let id = NodeId::numbered(place + 1);
+        let args = ["node", id.as_str(), &PORT.to_string()].map(Into::into).to_vec();
+        let program = lab::Launch::new(std::env::current_exe().expect("this program"), args, Vec::new());
+        let dir = folder.join(id.as_str());
         NodeSpec {
-            program: std::env::current_exe().expect("this program"),
-            args: ["node", id.as_str(), &PORT.to_string()].map(Into::into).to_vec(),
-            env: Vec::new(),
-            dir: folder.join(id.as_str()),
-            data: folder.join(id.as_str()).join("data"),
-            log: folder.join(id.as_str()).join("log"),
+            log: dir.join("log"),
             forward: vec![Forwarding {
                 port: PORT,
                 host_port: 0,
             }],
-            id,
+            ..NodeSpec::new(id, dir, program)
         }
     };
     (0..n).map(spec).collect()
@@ -183,21 +182,23 @@ fn reach(lab: &Lab, from: usize, to: usize) -> String {
     ask_at(lab, &NodeId::numbered(from + 1), &what).expect("the runner reaches every node")
 }
 
-fn parse_fault(json: &str) -> Fault {
+fn parse_fault(json: &str) -> FaultSpec {
     serde_json::from_str(json).expect("a fault")
 }
 
 fn everything(lab: &Lab, folder: &Path) {
     let n = NodeId::numbered;
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
-    let cut = |shape: &str, direction| Fault::Partition {
-        shape: shape.parse().expect("a shape"),
-        direction,
+    let cut = |shape: &str, direction| {
+        FaultSpec::from(FaultKind::Partition {
+            shape: shape.parse().expect("a shape"),
+            direction,
+        })
     };
 
     let started = Instant::now();
     let applied = nemesis
-        .apply(&cut("n1,n2/n3,n4,n5", Direction::Both))
+        .inject(&cut("n1,n2/n3,n4,n5", Direction::Both), None)
         .expect("applies");
     eprintln!("partition applied and probed in {:?}", started.elapsed());
     assert!(applied.bit, "{applied:?}");
@@ -209,16 +210,21 @@ fn everything(lab: &Lab, folder: &Path) {
     assert!(undone.healed, "{undone:?}");
     assert_eq!((reach(lab, 0, 2), reach(lab, 3, 1)), ("n3".into(), "n2".into()));
 
-    let applied = nemesis.apply(&cut("one n1", Direction::Out)).expect("applies");
+    let applied = nemesis
+        .inject(&cut("one n1", Direction::Out), None)
+        .expect("applies");
     assert!(applied.bit && applied.seen.len() == 4, "{applied:?}");
     let healed = nemesis.heal().expect("heals");
     assert!(healed.healed, "{healed:?}");
 
     let before = ask_at(lab, &n(2), "pid").expect("answers");
     let killed = nemesis
-        .apply(&Fault::Kill {
-            target: "n2".parse().expect("a target"),
-        })
+        .inject(
+            &FaultSpec::from(FaultKind::Kill {
+                target: "n2".parse().expect("a target"),
+            }),
+            None,
+        )
         .expect("kills");
     assert!(killed.bit, "{killed:?}");
     let dead = NodeState::Dead {
@@ -237,7 +243,7 @@ fn everything(lab: &Lab, folder: &Path) {
     );
 
     let paused = nemesis
-        .apply(&Fault::Pause { target: Target::All })
+        .inject(&FaultSpec::from(FaultKind::Pause { target: Target::All }), None)
         .expect("pauses");
     assert!(paused.bit && paused.seen.len() == 5, "{paused:?}");
     assert!(ask_at(lab, &n(1), "id").is_err(), "a paused node answers nobody");
@@ -246,7 +252,7 @@ fn everything(lab: &Lab, folder: &Path) {
 
     let before = ask_at(lab, &n(3), "pid").expect("answers");
     let restarted = nemesis
-        .apply(&parse_fault(r#"{"fault":"restart","target":"n3"}"#))
+        .inject(&parse_fault(r#"{"fault":"restart","target":"n3"}"#), None)
         .expect("restarts");
     assert!(restarted.bit && restarted.over, "{restarted:?}");
     lab.wait_until(&n(3), || ask_at(lab, &n(3), "id").is_ok(), TIMEOUT)
@@ -260,12 +266,15 @@ fn everything(lab: &Lab, folder: &Path) {
 
     // Overlapping faults, not undone in reverse order.
     let kill = nemesis
-        .apply(&Fault::Kill { target: Target::All })
+        .inject(&FaultSpec::from(FaultKind::Kill { target: Target::All }), None)
         .expect("kills");
     let pause = nemesis
-        .apply(&Fault::Pause {
-            target: "n4".parse().expect("a target"),
-        })
+        .inject(
+            &FaultSpec::from(FaultKind::Pause {
+                target: "n4".parse().expect("a target"),
+            }),
+            None,
+        )
         .expect("is masked");
     assert!(nemesis.undo(kill.id).expect("starts all").healed);
     assert_eq!(lab.state(&n(4)).expect("a node"), NodeState::Paused);
@@ -284,7 +293,7 @@ fn many(lab: &Lab, folder: &Path) {
     };
     let pids = || -> Vec<Option<String>> { all.iter().map(|node| ask_at(lab, node, "pid").ok()).collect() };
     let killed = nemesis
-        .apply(&parse_fault(r#"{"fault":"kill","target":"majority"}"#))
+        .inject(&parse_fault(r#"{"fault":"kill","target":"majority"}"#), None)
         .expect("kills");
     assert!(killed.bit && killed.seen.len() == 3, "{killed:?}");
     assert_eq!(alive(), 2, "three of five are dead");
@@ -296,9 +305,10 @@ fn many(lab: &Lab, folder: &Path) {
 
     let before = pids();
     let rolling = nemesis
-        .apply(&parse_fault(
-            r#"{"fault":"restart","target":"all","rolling":"300ms"}"#,
-        ))
+        .inject(
+            &parse_fault(r#"{"fault":"restart","target":"all","rolling":"300ms"}"#),
+            None,
+        )
         .expect("begins");
     assert!(rolling.bit && !rolling.over, "{rolling:?}");
     let deadline = Instant::now() + TIMEOUT;
@@ -327,9 +337,10 @@ fn many(lab: &Lab, folder: &Path) {
 
     let before = pids();
     let looping = nemesis
-        .apply(&parse_fault(
-            r#"{"fault":"crash-loop","target":"n2","up":"150ms","down":"50ms"}"#,
-        ))
+        .inject(
+            &parse_fault(r#"{"fault":"crash-loop","target":"n2","up":"150ms","down":"50ms"}"#),
+            None,
+        )
         .expect("begins");
     assert!(looping.bit && !looping.over, "{looping:?}");
     assert!(ask_at(lab, &all[1], "id").is_err(), "it begins dead");
@@ -384,14 +395,14 @@ fn copy_ourselves(to: &Path) {
 fn replaced(lab: &Lab, folder: &Path) {
     let n = NodeId::numbered;
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
-    let kill = Fault::Kill {
+    let kill = FaultSpec::from(FaultKind::Kill {
         target: "n2".parse().expect("a target"),
-    };
-    let killed = nemesis.apply(&kill).expect("kills");
+    });
+    let killed = nemesis.inject(&kill, None).expect("kills");
     assert!(nemesis.undo(killed.id).expect("starts it").healed);
     lab.wait_until(&n(2), || ask_at(lab, &n(2), "id").is_ok(), TIMEOUT)
         .expect("the same is started again");
-    nemesis.apply(&kill).expect("kills");
+    nemesis.inject(&kill, None).expect("kills");
     copy_ourselves(&folder.join("another"));
     std::fs::rename(folder.join("another"), folder.join("program")).expect("replaced");
     let refused = nemesis.heal();
@@ -415,7 +426,7 @@ fn hold(lab: &Lab) {
 /// Injects and undoes every fault that leaves state behind, as fast as possible, until it is killed.
 fn break_and_heal(lab: &Lab, folder: &Path) {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
-    let faults: Vec<Fault> = [
+    let faults: Vec<FaultSpec> = [
         r#"{"fault":"partition","shape":"halves"}"#,
         r#"{"fault":"pause","target":"one"}"#,
         r#"{"fault":"disk","target":"n1","disk":{"kind":"full"}}"#,
@@ -425,13 +436,13 @@ fn break_and_heal(lab: &Lab, folder: &Path) {
     ]
     .map(parse_fault)
     .into_iter()
-    .filter(|fault| nemesis.can_do(fault).is_ok())
+    .filter(|fault| nemesis.supports(fault).is_ok())
     .collect();
     println!("ready");
     loop {
         let ids: Vec<_> = faults
             .iter()
-            .map(|fault| nemesis.apply(fault).expect("applies").id)
+            .map(|fault| nemesis.inject(fault, None).expect("applies").id)
             .collect();
         for id in ids {
             nemesis.undo(id).expect("undoes");
@@ -448,7 +459,7 @@ fn disk(lab: &Lab, folder: &Path) {
     assert_eq!(ask1("rename-unsynced"), "ok");
     assert_eq!(ask1("list"), "log renamed");
     let failed = nemesis
-        .apply(&parse_fault(r#"{"fault":"power-failure","target":"n1"}"#))
+        .inject(&parse_fault(r#"{"fault":"power-failure","target":"n1"}"#), None)
         .expect("fails it");
     assert!(failed.bit, "{failed:?}");
     assert!(nemesis.undo(failed.id).expect("starts it").healed);
@@ -457,9 +468,10 @@ fn disk(lab: &Lab, folder: &Path) {
     assert_eq!(ask1("read"), "synced");
     assert_eq!(ask1("list"), "log", "the new name was never synced");
 
-    let full = nemesis.apply(&parse_fault(
-        r#"{"fault":"disk","target":"n1","disk":{"kind":"full"}}"#,
-    ));
+    let full = nemesis.inject(
+        &parse_fault(r#"{"fault":"disk","target":"n1","disk":{"kind":"full"}}"#),
+        None,
+    );
     let full = full.expect("fills it");
     assert!(full.bit, "{full:?}");
     // A write within an allocated page would still succeed, so write more than a page.
@@ -468,14 +480,14 @@ fn disk(lab: &Lab, folder: &Path) {
     assert_eq!(ask1("append more"), "ok");
 
     let broken = parse_fault(r#"{"fault":"disk","target":"n1","disk":{"kind":"errors","fsync":1.0}}"#);
-    let broken = nemesis.apply(&broken).expect("breaks it");
+    let broken = nemesis.inject(&broken, None).expect("breaks it");
     assert!(broken.bit, "{broken:?}");
     assert!(ask1("append gone").contains("os error 5"));
     assert!(nemesis.heal().expect("it heals").healed);
 
     for (call, tried) in [("write", "append gone"), ("read", "read")] {
         let broken = format!(r#"{{"fault":"disk","target":"n1","disk":{{"kind":"errors","{call}":1.0}}}}"#);
-        let broken = nemesis.apply(&parse_fault(&broken)).expect("breaks it");
+        let broken = nemesis.inject(&parse_fault(&broken), None).expect("breaks it");
         assert!(broken.bit, "{broken:?}");
         assert!(ask1(tried).contains("os error 5"), "{call}");
         let undone = nemesis.undo(broken.id).expect("it heals");
@@ -484,7 +496,7 @@ fn disk(lab: &Lab, folder: &Path) {
     }
 
     let slow = parse_fault(r#"{"fault":"disk","target":"n1","disk":{"kind":"slow","fsync":"200ms"}}"#);
-    let slow = nemesis.apply(&slow).expect("slows it");
+    let slow = nemesis.inject(&slow, None).expect("slows it");
     assert!(slow.bit, "{slow:?}");
     let started = Instant::now();
     assert_eq!(ask1("append late"), "ok");
@@ -495,7 +507,7 @@ fn disk(lab: &Lab, folder: &Path) {
 
     // The power fails during an fsync, so the write is never acknowledged and is lost.
     let slower = parse_fault(r#"{"fault":"disk","target":"n1","disk":{"kind":"slow","fsync":"5s"}}"#);
-    assert!(nemesis.apply(&slower).expect("slows it more").bit);
+    assert!(nemesis.inject(&slower, None).expect("slows it more").bit);
     let in_sync = format!("{} ", nix::libc::SYS_fdatasync);
     let call = format!("/proc/{}/syscall", ask1("pid"));
     let address = SocketAddr::from((lab.address(&n1).expect("a node of the lab"), PORT));
@@ -506,7 +518,7 @@ fn disk(lab: &Lab, folder: &Path) {
         std::thread::yield_now();
     }
     assert!(!waiting.is_finished(), "it waits for its sync");
-    let failed = nemesis.apply(&parse_fault(r#"{"fault":"power-failure","target":"n1"}"#));
+    let failed = nemesis.inject(&parse_fault(r#"{"fault":"power-failure","target":"n1"}"#), None);
     assert!(failed.expect("fails it").bit);
     let answer = waiting.join().expect("no panic");
     assert!(
@@ -524,13 +536,13 @@ fn disk(lab: &Lab, folder: &Path) {
 
     let before = ask1("read");
     let flip = parse_fault(r#"{"fault":"disk","target":"n1","disk":{"kind":"bit-flip","bits":1}}"#);
-    let flipped = nemesis.apply(&flip).expect("flips");
+    let flipped = nemesis.inject(&flip, None).expect("flips");
     assert!(flipped.bit && flipped.over, "{flipped:?}");
     assert_ne!(ask1("read"), before);
     assert!(nemesis.in_force().is_empty());
 
     let unused = parse_fault(r#"{"fault":"disk","target":"n2","disk":{"kind":"full"}}"#);
-    let unused = nemesis.apply(&unused).expect("fills it");
+    let unused = nemesis.inject(&unused, None).expect("fills it");
     assert!(!unused.bit, "nobody would notice: {unused:?}");
     assert!(nemesis.undo(unused.id).expect("makes room").healed);
 
@@ -538,7 +550,7 @@ fn disk(lab: &Lab, folder: &Path) {
         assert_eq!(ask_at(lab, node, "append something").expect("answers"), "ok");
     }
     let torn = parse_fault(r#"{"fault":"power-failure","target":"all","torn":true}"#);
-    let torn = nemesis.apply(&torn).expect("fails all");
+    let torn = nemesis.inject(&torn, None).expect("fails all");
     assert!(torn.bit, "{torn:?}");
     nemesis.heal().expect("starts all");
     lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), TIMEOUT)
@@ -564,14 +576,14 @@ fn clock(lab: &Lab, folder: &Path) {
     };
     assert!(off(&n1).abs() < 1.0, "{}", off(&n1));
     let jump = parse_fault(r#"{"fault":"clock","target":"n1","clock":{"kind":"jump","offset_ms":-60000}}"#);
-    let jumped = nemesis.apply(&jump).expect("jumps");
+    let jumped = nemesis.inject(&jump, None).expect("jumps");
     assert!(jumped.bit, "{jumped:?}");
     assert!((off(&n1) + 60.0).abs() < 1.0, "{}", off(&n1));
     assert!(off(&NodeId::numbered(2)).abs() < 1.0, "only its own");
     nemesis.undo(jumped.id).expect("sets it right");
     assert!(off(&n1).abs() < 1.0, "{}", off(&n1));
     let rate = parse_fault(r#"{"fault":"clock","target":"n1","clock":{"kind":"rate","rate":50.0}}"#);
-    let rated = nemesis.apply(&rate).expect("hurries");
+    let rated = nemesis.inject(&rate, None).expect("hurries");
     assert!(rated.bit, "{rated:?}");
     let deadline = Instant::now() + TIMEOUT;
     while off(&n1) < 5.0 {
@@ -582,7 +594,7 @@ fn clock(lab: &Lab, folder: &Path) {
     let strobe = parse_fault(
         r#"{"fault":"clock","target":"n1","clock":{"kind":"strobe","offset_ms":30000,"period":"100ms"}}"#,
     );
-    let strobed = nemesis.apply(&strobe).expect("strobes");
+    let strobed = nemesis.inject(&strobe, None).expect("strobes");
     assert!(strobed.bit, "{strobed:?}");
     assert!(nemesis.undo(strobed.id).expect("sets it right").healed);
     assert!(off(&n1).abs() < 1.0, "{}", off(&n1));
@@ -607,7 +619,7 @@ fn damage(lab: &Lab, folder: &Path) {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let ask1 = |what: &str| ask_at(lab, &n1, what).expect("answers");
     let nothing = parse_fault(r#"{"fault":"damage","target":"n1","damage":{"kind":"bit-flip","bits":1}}"#);
-    let missed = nemesis.apply(&nothing).expect("applies");
+    let missed = nemesis.inject(&nothing, None).expect("applies");
     assert!(
         !missed.bit,
         "there was nothing to damage, and that is said: {missed:?}"
@@ -626,7 +638,7 @@ fn damage(lab: &Lab, folder: &Path) {
     ] {
         let before = std::fs::read(folder.join("n1/data/log")).expect("written");
         let fault = parse_fault(&format!(r#"{{"fault":"damage","target":"n1","damage":{json}}}"#));
-        let applied = nemesis.apply(&fault).expect("applies");
+        let applied = nemesis.inject(&fault, None).expect("applies");
         assert!(applied.bit && !applied.over, "{applied:?}");
         assert!(
             !lab.state(&n1).expect("a node").is_alive(),
@@ -650,7 +662,7 @@ fn links(lab: &Lab, folder: &Path, all: &[&str]) {
         let fault = parse_fault(&format!(
             r#"{{"fault":"links","from":"n1","to":"n2","link":{link}}}"#
         ));
-        let applied = nemesis.apply(&fault).expect("applies");
+        let applied = nemesis.inject(&fault, None).expect("applies");
         assert!(applied.bit && applied.seen.len() == 1, "{link}: {applied:?}");
         let desired = nemesis.desired_links();
         assert_eq!(desired.worsened().count(), 1, "{link}: one way only");
@@ -668,7 +680,7 @@ fn links(lab: &Lab, folder: &Path, all: &[&str]) {
     }
     // A flapping link toggles as the nemesis ticks.
     let flap = parse_fault(r#"{"fault":"flap","shape":"n1/n2","down":"50ms","up":"50ms"}"#);
-    let flapping = nemesis.apply(&flap).expect("applies");
+    let flapping = nemesis.inject(&flap, None).expect("applies");
     assert!(flapping.bit, "{flapping:?}");
     let (mut turns, mut last) = (0, nemesis.desired_links().is_good());
     let deadline = Instant::now() + TIMEOUT;

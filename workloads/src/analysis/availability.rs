@@ -23,13 +23,7 @@ pub struct Availability {
     pub kept: u64,
 }
 
-impl Availability {
-    /// `kept` as a fraction of `owed`; `None` if `owed` is 0.
-    #[must_use]
-    pub fn share(self) -> Option<f64> {
-        (self.owed > 0).then(|| self.kept as f64 / self.owed as f64)
-    }
-}
+impl Availability {}
 
 impl Reach {
     /// Records the state from `at` on: `sees(a, b)` is whether packets pass from node `a` to node `b`, and `up(a)`

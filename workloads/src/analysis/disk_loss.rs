@@ -81,7 +81,7 @@ impl DiskLoss {
                 earlier_path,
                 from_ns: on_clock(file.first_change),
                 to_ns: on_clock(file.last_change),
-                synced_elsewhere_ns: nemesis::internal::synced_elsewhere(file).map(on_clock),
+                synced_elsewhere_ns: file.synced_elsewhere.map(on_clock),
             }
         };
         let mut listed: Vec<FileLoss> = files.iter().map(convert).collect();

@@ -1,8 +1,7 @@
 //! The nemesis events of a history: the injector's records and the runner's own notes.
 
 use checker::history::{Event, History, Nanos, Value};
-use nemesis::FaultSpec;
-use nemesis::internal::Record;
+use nemesis::{FaultSpec, Record};
 use serde::{Deserialize, Serialize};
 
 use super::audit::Audit;

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use checker::history::{History, Nanos};
 use nemesis::backend::kubernetes::DELETE_POD;
-use nemesis::effect::Effect;
-use nemesis::internal::is_forced_stop;
-use nemesis::internal::{Applied, Record};
-use nemesis::probe::Probe;
-use nemesis::{FaultId, FaultSpec};
+use nemesis::fault::effect::Effect;
+use nemesis::fault::probe::Probe;
+use nemesis::{Applied, FaultId, FaultSpec, Record, is_forced_stop};
 use serde::Serialize;
 
 use super::events::{Entry, Note};

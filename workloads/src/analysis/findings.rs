@@ -6,7 +6,7 @@ use std::time::Instant;
 use checker::history::{Event, History, Nanos, Operation, Outcome, Value};
 use checker::program::{Violation, message, rejection, violations};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
-use nemesis::internal::Record;
+use nemesis::Record;
 
 use super::consistency::{self, Consistency};
 use super::diagnosis::{Diagnosis, anomaly_name, diagnose};
@@ -59,7 +59,7 @@ impl CheckedRun<'_> {
             .files
             .iter()
             .map(|suspect| (Nanos(0), &suspect.file));
-        let mut search = Search {
+        let mut search = FindingCollector {
             run: self,
             lost_files: suspects
                 .chain(lost)
@@ -112,14 +112,14 @@ impl CheckedRun<'_> {
 }
 
 /// Collects the findings of a run.
-struct Search<'a> {
+struct FindingCollector<'a> {
     run: &'a CheckedRun<'a>,
     /// The patterns of the damaged files, the most suspect first, each with the time from which it counts.
     lost_files: Vec<(Nanos, String)>,
     found: Vec<Finding>,
 }
 
-impl Search<'_> {
+impl FindingCollector<'_> {
     /// Adds a finding unless there is one like it, and returns the one that stands for it.
     fn add(&mut self, mut finding: Finding) -> &mut Finding {
         let symptom = finding.signature.symptom();

@@ -44,9 +44,8 @@ mod wrong_reads;
 
 pub use crate::record::results::{Cause, Finding};
 pub(crate) use audit::{Audit, Failure, Reply, error_kind};
-pub use availability::{Availability, Reach};
+pub use availability::Availability;
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED};
-pub use diagnosis::cause;
 pub(crate) use diagnosis::{Diagnosis, OPERATORS, anomaly_name, diagnose};
 pub(crate) use disk_loss::DiskLoss;
 pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
@@ -69,7 +68,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::system::{is_elsewhere, reply_status};
-use crate::verdict::{Assessment, Doubt, DoubtKind};
+use crate::verdict::{Doubt, DoubtKind};
 
 /// The field of a history's header that lists the nodes that run the user's own code, if some do not.
 pub(crate) const OWN_NODES: &str = "own_nodes";
@@ -113,12 +112,6 @@ pub struct Minimum {
     pub f: String,
     /// How many `ok` (a definite mismatch counts too).
     pub ok: u64,
-}
-
-/// The reasons why the run is inconclusive, causes before their consequences. Empty if it tested what it planned to.
-#[must_use]
-pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
-    Assessment::new(Vec::new(), shortfalls(conduct, plan)).listed_doubts()
 }
 
 /// Returns the ways in which the run fell short of its plan. Each one makes the run inconclusive.
@@ -371,6 +364,10 @@ fn excuse(conduct: &Conduct, phase: &str, f: &str) -> String {
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
+
+    fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
+        crate::verdict::Assessment::new(Vec::new(), shortfalls(conduct, plan)).listed_doubts()
+    }
 
     fn good() -> (Conduct, Plan) {
         let fault = FaultRecord {

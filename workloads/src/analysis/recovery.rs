@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome};
-use nemesis::internal::Record;
+use nemesis::Record;
 
 use super::coverage::Coverage;
 use super::events::{Entry, Note};
 use super::exercise::Exercised;
 use super::incident::{Incident, is_write, last_write, node_of};
-use super::liveness;
-use super::revision_order;
 use super::summary::Conduct;
+use super::{liveness, revision_order};
 use crate::cluster::divergences;
 use crate::finding::{Death, Finding, IncidentKind, Signature};
 use crate::system::is_lost;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use checker::history::{History, Nanos, Outcome};
-use nemesis::effect::ProcessChange;
+use nemesis::fault::effect::ProcessChange;
 
 use super::events::{Role, Standing};
 use super::faults::Interval;

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{History, Operation, Outcome};
 
 use super::consistency::Consistency;
-use crate::system::SystemSpec;
+use crate::system::System;
 use crate::verdict::{Doubt, DoubtKind};
 
 /// The field of a history's header that records [`are_pinned`].
 pub(crate) const PINNED: &str = "pinned-sessions";
 
 /// Whether each session must stay with one process of the client program, which may hold a token for it.
-pub(crate) fn are_pinned(system: &SystemSpec, consistency: Option<&str>) -> bool {
+pub(crate) fn are_pinned(system: &System, consistency: Option<&str>) -> bool {
     Consistency::has_sessions(consistency) && system.client.as_ref().is_some_and(|it| !it.move_sessions)
 }
 

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use checker::history::{Event, History, Nanos, Operation, Outcome};
-use nemesis::effect::{Effect, ProcessChange};
 use nemesis::fault::MembershipChange;
-use nemesis::internal::Record;
-use nemesis::{FaultKind, LinkMatrix, NodeId};
+use nemesis::fault::effect::{Effect, ProcessChange};
+use nemesis::{FaultKind, LinkMatrix, NodeId, Record};
 use serde::Serialize;
 
 use super::availability::{Availability, Reach};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use checker::history::{History, Nanos, Operation};
-use nemesis::effect::{Effect, ProcessChange};
 use nemesis::fault::DiskFault;
+use nemesis::fault::effect::{Effect, ProcessChange};
 use nemesis::{LinkMatrix, NodeId};
 
 use super::events::{Entry, Role, Standing};

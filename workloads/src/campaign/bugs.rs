@@ -116,7 +116,7 @@ impl Bugs {
 pub(super) fn print_proof(folder: &std::path::Path) {
     let results = super::Results::read(folder).into_iter();
     for line in results.flat_map(|it| [it.sentence].into_iter().chain(it.proof)) {
-        nemesis::say!("{:11}{}", "", nemesis::out::one_line(&line));
+        nemesis::say!("{:11}{}", "", nemesis::os::out::one_line(&line));
     }
     nemesis::say!("{:11}its report: {}", "", folder.join("report.html").display());
 }
@@ -148,7 +148,7 @@ impl Bug {
     }
 
     fn title(&self) -> String {
-        nemesis::out::one_line(&format!("{} ({})", self.signature, self.status()))
+        nemesis::os::out::one_line(&format!("{} ({})", self.signature, self.status()))
     }
 }
 

@@ -12,10 +12,10 @@ use anyhow::{Context, Result, ensure};
 use nemesis::FaultPlan;
 use nix::sys::signal::{Signal, raise};
 
-use super::experiment::{Change, LiveRunner, Recipe, parse};
+use super::experiment::{Change, LiveRunner, Recipe};
 use super::{Attempts, Executor, Verdict, timeout_of};
 use crate::config::schedule::Schedule;
-use crate::config::{Settings, is_in_scope};
+use crate::config::{RunArgs, Settings, is_in_scope};
 use crate::finding::{Control, Trigger, fault_kind, includes, principal};
 use crate::record::results::Validity;
 use crate::runner::control::{Request, save};
@@ -44,8 +44,8 @@ pub(crate) fn serve(arguments: &[String]) -> Result<()> {
 }
 
 fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) -> Result<Control> {
-    let (args, options) = parse(arguments)?;
-    let config = Settings::new(&args, &options)?;
+    let args = RunArgs::parse(arguments)?;
+    let config = Settings::new(&args)?;
     let original = Recipe {
         plan: match &config.plan {
             Some((_, plan)) => plan.clone(),
@@ -58,7 +58,7 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
         clients: config.concurrency,
         keys: config.keys,
         params: config.system.vary.chosen.clone(),
-        spare: options.spare.as_ref().map(ToString::to_string),
+        spare: args.spare.as_ref().map(ToString::to_string),
     };
     let original = original.lasting(
         original

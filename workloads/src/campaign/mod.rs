@@ -35,13 +35,12 @@ mod tally;
 pub use child::{Attempts, Ran, bound};
 pub use execute::Ending;
 pub(crate) use execute::{Executor, Finished, Limit, STOPPED, Strategy, fits, timeout_of};
-pub use hunt::Hunt;
 pub(crate) use job::{Job, Jobs};
 pub use journal::Journal;
 pub(crate) use keep::forget;
 pub use results::{Results, Verdict};
 use series::NamedRun;
-pub use series::{Campaign, ManyArgs, Task};
+pub use series::{Campaign, ManyArgs};
 pub use tally::{Tally, Trial};
 
 use std::collections::BTreeMap;
@@ -51,9 +50,9 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::binary::sha256;
-use crate::config::{RunConfig, RunOptions, Settings};
+use crate::config::Settings;
 use crate::record::program_copy::with_its_kind;
-use crate::system::{Bindings, SystemSpec};
+use crate::system::{Bindings, System};
 
 /// The settings and programs that all runs of one journal share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,18 +65,7 @@ pub struct Edition {
 
 impl Edition {
     /// The edition of these runs. Under cargo, this builds the nodes' program once, so that no run has to.
-    ///
-    /// # Errors
-    /// When a program is missing or cannot be built.
-    pub fn of(settings: Vec<String>, configs: &[RunConfig]) -> Result<Self> {
-        let runs = configs
-            .iter()
-            .map(|config| Settings::from_released(config, &RunOptions::default()));
-        Self::of_runs(settings, &runs.collect::<Result<Vec<_>>>()?)
-    }
-
-    /// See [`Edition::of`].
-    fn of_runs(settings: Vec<String>, configs: &[Settings]) -> Result<Self> {
+    fn of(settings: Vec<String>, configs: &[Settings]) -> Result<Self> {
         let mut programs = Self::systems(configs)?;
         programs.insert("workloads".to_owned(), sha256(&std::env::current_exe()?)?);
         Ok(Self { settings, programs })
@@ -107,7 +95,7 @@ impl Edition {
 /// commands name, and the scripts next to a named script. If a command starts with `python3` or `java`, these files are
 /// the actual program. A shell script is split into words, and relative paths are resolved against the system file's
 /// directory.
-fn files(system: &SystemSpec) -> Vec<PathBuf> {
+fn files(system: &System) -> Vec<PathBuf> {
     let here = system.here.as_deref().unwrap_or(Path::new("/"));
     let bound = Bindings::of(&system.params);
     let bound = bound.text("here", here.to_string_lossy());
@@ -169,14 +157,14 @@ mod tests {
     #[test]
     fn a_store_is_another_when_its_script_or_its_rules_are() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/tutorial");
-        let system = SystemSpec::open(&folder.join("notes.toml")).expect("a system");
+        let system = System::open(&folder.join("notes.toml")).expect("a system");
         let folder = folder.canonicalize().expect("there");
         assert_eq!(
             files(&system),
             ["notes.py", "notes.toml"].map(|name| folder.join(name))
         );
         assert_eq!(
-            files(&SystemSpec::find("kvnode").expect("shipped")),
+            files(&System::find("kvnode").expect("shipped")),
             [] as [PathBuf; 0]
         );
     }
@@ -204,7 +192,7 @@ mod tests {
             .find(|line| line.starts_with("command"))
             .expect("it has one");
         write("store.toml", &text.replace(old, command));
-        let system = SystemSpec::open(&here.join("store.toml")).expect("a system");
+        let system = System::open(&here.join("store.toml")).expect("a system");
         let expected = ["build/store", "classes/a/B.class", "store.toml"].map(|name| here.join(name));
         assert_eq!(files(&system), expected);
     }

@@ -9,11 +9,11 @@ use clap_complete::Shell;
 
 use super::ci::{AnnotateArgs, BundleArgs};
 use super::export::ExportArgs;
-use super::flags::{DoctorFlags, Flags, Parsed, WithOptions};
+use super::flags::{DoctorFlags, Flags, Parsed};
 use super::hunt::HuntFlags;
 use super::init::InitArgs;
 use super::jobs;
-use super::up::{UpArgs, UpExtras};
+use super::up::UpArgs;
 use crate::campaign::Jobs;
 use crate::campaign::controls::ControlsArgs;
 use crate::campaign::matrix::MatrixArgs;
@@ -56,7 +56,7 @@ Without a command, workloads does `run` and takes its flags.
 
 /// The commands. Each one that is not hidden also has a place in [`HELP`].
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(crate) enum Command {
     /// Start a cluster, run a workload under faults, check the history and write a report
     #[command(after_help = "\
 Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments or input, 255 the harness failed.
@@ -71,17 +71,9 @@ Examples:
   workloads run --system ./mine.toml --cluster compose --compose-file compose.yml
   workloads run --system ./mine.toml --cluster kubernetes --namespace test --selector app=mine
   workloads run --plan store/latest/plan.json")]
-    Run(Parsed<WithOptions<RunArgs>>),
+    Run(Parsed<RunArgs>),
     /// Start a cluster for manual testing, print its addresses and leave it running
-    Up {
-        #[command(flatten)]
-        args: UpArgs,
-        #[command(flatten)]
-        extras: UpExtras,
-        /// Where the nodes run. Default: the lab, or loopback if the machine forbids the lab and the system file allows it
-        #[arg(long)]
-        cluster: Option<crate::cluster::Isolation>,
-    },
+    Up(UpArgs),
     /// Stop the cluster that `up` started
     Down(StoreArgs),
     /// Show the nodes and active faults of the running cluster
@@ -115,7 +107,7 @@ Examples:
         #[command(flatten)]
         jobs: Jobs,
         #[command(flatten)]
-        flags: Parsed<WithOptions<SoakArgs>>,
+        flags: Parsed<SoakArgs>,
     },
     /// Run every combination of systems, workloads and faults, and print a table
     ///
@@ -129,7 +121,7 @@ Examples:
         #[command(flatten)]
         jobs: Jobs,
         #[command(flatten)]
-        flags: Parsed<WithOptions<MatrixArgs>>,
+        flags: Parsed<MatrixArgs>,
     },
     /// Find out by experiment which faults and files a finding needs, and shrink its run
     ///
@@ -287,7 +279,7 @@ impl Command {
     }
 
     /// Parses a command line, the program's name included.
-    pub(super) fn parse(
+    pub(crate) fn parse(
         words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
         Self::of(&interface().try_get_matches_from(words)?)
@@ -296,7 +288,7 @@ impl Command {
 
 /// The program without its commands. It takes the flags of `run`.
 fn program() -> clap::Command {
-    WithOptions::<RunArgs>::declare(clap::Command::new("workloads"))
+    RunArgs::declare(clap::Command::new("workloads"))
         .version(env!("CARGO_PKG_VERSION"))
         .args_conflicts_with_subcommands(true)
         .override_help(HELP)
@@ -480,6 +472,6 @@ mod tests {
     #[test]
     fn run_is_what_nothing_means() {
         let command = Command::parse(["workloads", "--seed", "4"]).expect("valid");
-        assert!(matches!(command, Command::Run(Parsed(run)) if run.args.seed == Some(4)));
+        assert!(matches!(command, Command::Run(Parsed(run)) if run.seed == Some(4)));
     }
 }

@@ -8,7 +8,7 @@ use nemesis::backend::kubernetes::PodsError;
 use tracing_subscriber::EnvFilter;
 
 use super::command::{Command, interface};
-use super::flags::{DoctorFlags, Parsed, WithOptions};
+use super::flags::{DoctorFlags, Parsed};
 use super::short::SHORT_HELP;
 use super::{ci, completion, doctor, export, in_pod, init, list, one_line, up};
 use crate::campaign::kubernetes::serve_job_pod;
@@ -18,9 +18,9 @@ use crate::campaign::replay::Replay;
 use crate::campaign::{controls, known, scorecard, soak};
 use crate::client::embedded;
 use crate::cluster::kubernetes::Order;
-use crate::config::{RunArgs, RunOptions, Settings};
+use crate::config::{RunArgs, Settings};
 use crate::crash::Crash;
-use crate::system::SystemSpec;
+use crate::system::System;
 use crate::{runner, serve};
 
 /// The log filter if `RUST_LOG` is not set. FUSE logs an error when a killed node leaves a request behind.
@@ -75,7 +75,7 @@ pub fn main() -> ExitCode {
                 .of(&help, interface(), std::env::args_os())
                 .filter(|_| names_command)
             {
-                Some(short) => nemesis::out::text(short),
+                Some(short) => nemesis::os::out::text(short),
                 // A closed pipe is not an error.
                 None => drop(help.print()),
             }
@@ -84,7 +84,7 @@ pub fn main() -> ExitCode {
     };
     ExitCode::from(outcome.unwrap_or_else(|failure| {
         let code = failure.exit_code();
-        nemesis::complain!("workloads: {}", nemesis::out::chain(&failure.into_error()));
+        nemesis::complain!("workloads: {}", nemesis::os::out::chain(&failure.into_error()));
         code
     }))
 }
@@ -103,38 +103,34 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Run(Parsed(flags)) => run(&flags, None),
         Command::Hunt(Parsed(flags)) => flags.configure().map_err(Input)?.run().map_err(Failure::of_run),
         Command::Soak {
-            flags: Parsed(WithOptions { args, options }),
+            flags: Parsed(args),
             jobs,
-        } => soak::repeat(configure(&args.many.run, &options)?, &args, jobs).map_err(Failure::of_run),
+        } => soak::repeat(configure(&args.many.run)?, &args, jobs).map_err(Failure::of_run),
         Command::Matrix {
-            flags: Parsed(WithOptions { args, options }),
+            flags: Parsed(args),
             jobs,
         } => {
-            let matrix = Matrix::with_options(&args, &options).map_err(Input)?;
-            matrix.run_with(&args, jobs).map_err(Failure::of_run)
+            let matrix = Matrix::new(&args).map_err(Input)?;
+            matrix.run(&args, jobs).map_err(Failure::of_run)
         }
         Command::Crash(args) => Crash::new(args).map_err(Input)?.run().map_err(Harness),
         Command::Reduce {
             args,
             run_program,
             jobs,
-        } => Failing::open_trusting(&args, run_program)
+        } => Failing::open(&args, run_program)
             .map_err(Input)?
-            .reduce_with_jobs(&args, jobs)
+            .reduce(&args, jobs)
             .map_err(Harness),
         Command::Replay(args) => Replay::open(&args).map_err(Input)?.run(&args).map_err(Harness),
         Command::Serve(args) => serve::run(&args).map_err(Input),
         Command::Analyze { args, run_program } => {
-            runner::analyze_with(&args.path, args.check_limit, run_program).map_err(Input)
+            runner::analyze(&args.path, args.check_limit, run_program).map_err(Input)
         }
         Command::Export(args) => export::run(&args).map_err(Input),
         Command::Annotate(args) => ci::annotate(&args).map(success).map_err(Input),
-        Command::Bundle { args, traffic } => ci::bundle_with(&args, traffic).map(success).map_err(Input),
-        Command::Up {
-            args,
-            extras,
-            cluster,
-        } => up::start(&args, &find(&args.system)?, &extras, cluster)
+        Command::Bundle { args, traffic } => ci::bundle(&args, traffic).map(success).map_err(Input),
+        Command::Up(args) => up::start(&args, &find(&args.system)?)
             .map(success)
             .map_err(Harness),
         Command::Status(args) => up::status(&args.store).map(success).map_err(Harness),
@@ -168,25 +164,25 @@ fn init_logging() {
 }
 
 fn print(text: String) -> u8 {
-    nemesis::out::text(text);
+    nemesis::os::out::text(text);
     0
 }
 
-fn find(system: &str) -> Result<SystemSpec, Failure> {
-    SystemSpec::find(system).map_err(|error| Failure::Input(error.into()))
+fn find(system: &str) -> Result<System, Failure> {
+    System::find(system).map_err(|error| Failure::Input(error.into()))
 }
 
-fn configure(args: &RunArgs, options: &RunOptions) -> Result<Settings, Failure> {
-    Settings::new(args, options).map_err(Failure::Input)
+fn configure(args: &RunArgs) -> Result<Settings, Failure> {
+    Settings::new(args).map_err(Failure::Input)
 }
 
 /// Performs one run. In a pod, `order` is what its launcher sent.
-fn run(flags: &WithOptions<RunArgs>, order: Option<&Order>) -> Result<u8, Failure> {
-    let mut config = configure(&flags.args, &flags.options)?;
+fn run(flags: &RunArgs, order: Option<&Order>) -> Result<u8, Failure> {
+    let mut config = configure(flags)?;
     if let Some(order) = order {
         in_pod::restore_names(&mut config, order);
     }
-    runner::control::run(&config, flags.options.no_control).map_err(Failure::of_run)
+    runner::control::run(&config, flags.no_control).map_err(Failure::of_run)
 }
 
 /// Performs the run of a pod. Returns only if the launcher's order cannot be read.

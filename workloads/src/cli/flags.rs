@@ -6,8 +6,10 @@ use nemesis::backend::kubernetes::PodFlags;
 
 use super::doctor::DoctorArgs;
 use super::jobs;
+use crate::campaign::matrix::MatrixArgs;
+use crate::campaign::soak::SoakArgs;
 use crate::cluster::Isolation;
-use crate::config::{Placement, RunOptions};
+use crate::config::{Placement, RunArgs};
 
 /// The flags of a command, read by a function that sees all of them together. Clap's derive cannot express this.
 pub(super) trait Flags: Sized {
@@ -20,7 +22,7 @@ pub(super) trait Flags: Sized {
 
 /// Lets [`Flags`] be the content of a variant of a derived [`clap::Subcommand`].
 #[derive(Debug)]
-pub(super) struct Parsed<F>(pub(super) F);
+pub(crate) struct Parsed<F>(pub(crate) F);
 
 impl<F: Flags> FromArgMatches for Parsed<F> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
@@ -43,39 +45,54 @@ impl<F: Flags> Args for Parsed<F> {
     }
 }
 
-/// Flags that include those of `run`, and the [`RunOptions`] that go with them.
-#[derive(Debug)]
-pub(super) struct WithOptions<A> {
-    pub(super) args: A,
-    pub(super) options: RunOptions,
-}
-
-impl<A: Args> Flags for WithOptions<A> {
+impl Flags for RunArgs {
     fn declare(command: clap::Command) -> clap::Command {
-        let options = RunOptions::augment_args(clap::Command::new("options").next_display_order(100));
-        A::augment_args(command).args(options.get_arguments())
+        Self::augment_args(command)
     }
 
     fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut options = RunOptions {
+        let mut args = Self {
             placement: placement(matches)?,
             jobs: jobs::options(matches)?,
-            ..RunOptions::read(matches)?
+            ..Self::read(matches)?
         };
-        if options.jobs.is_some() {
+        if args.jobs.is_some() {
             // With `--on kubernetes`, the pod flags describe the Job, so they must not apply to each run's cluster.
-            options.placement.pods = PodFlags::default();
+            args.placement.pods = PodFlags::default();
             // What this machine allows says nothing about the pods.
-            options.placement.isolation.get_or_insert(Isolation::Lab);
+            args.placement.isolation.get_or_insert(Isolation::Lab);
         }
-        let args = A::from_arg_matches(matches)?;
-        Ok(Self { args, options })
+        Ok(args)
+    }
+}
+
+impl Flags for SoakArgs {
+    fn declare(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+
+    fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut args = Self::from_arg_matches(matches)?;
+        args.many.run = Flags::read(matches)?;
+        Ok(args)
+    }
+}
+
+impl Flags for MatrixArgs {
+    fn declare(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+
+    fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut args = Self::from_arg_matches(matches)?;
+        args.many.run = Flags::read(matches)?;
+        Ok(args)
     }
 }
 
 /// The flags of `doctor`, with those that name a cluster of the user's own.
 #[derive(Debug)]
-pub(super) struct DoctorFlags {
+pub(crate) struct DoctorFlags {
     pub(super) args: DoctorArgs,
     pub(super) placement: Placement,
 }

@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Args, FromArgMatches};
 
 use super::{flags, jobs};
 use crate::campaign::hunt::{Flags, Hunt, HuntArgs, Pods};
-use crate::config::{RunArgs, RunOptions};
+use crate::config::RunArgs;
 
 /// The flags of `run` that the search must set itself.
 const RESERVED: [&str; 6] = ["plan", "ops", "at_once", "seed", "keep_going", "discard_data"];
@@ -30,9 +30,7 @@ const VARIED: [&str; 10] = [
 
 /// The flags of `run` that `hunt` accepts.
 fn run_flags() -> Vec<Arg> {
-    let run = RunOptions::augment_args(RunArgs::augment_args(
-        clap::Command::new("run").next_display_order(100),
-    ));
+    let run = RunArgs::augment_args(clap::Command::new("run").next_display_order(100));
     let accepted = run
         .get_arguments()
         .filter(|flag| !RESERVED.contains(&flag.get_id().as_str()));
@@ -54,7 +52,7 @@ fn run_flags() -> Vec<Arg> {
 
 /// The flags of `hunt`. It passes those of `run` on as they were typed, so it keeps the matches.
 #[derive(Debug)]
-pub(super) struct HuntFlags(ArgMatches);
+pub(crate) struct HuntFlags(ArgMatches);
 
 impl flags::Flags for HuntFlags {
     fn declare(command: clap::Command) -> clap::Command {
@@ -71,7 +69,7 @@ impl flags::Flags for HuntFlags {
 
 impl HuntFlags {
     /// The hunt that the flags ask for, or why its settings are wrong.
-    pub(super) fn configure(&self) -> Result<Hunt> {
+    pub(crate) fn configure(&self) -> Result<Hunt> {
         let matches = &self.0;
         let refused = |error| anyhow!(super::one_line(&error));
         let args = HuntArgs::from_arg_matches(matches).map_err(refused)?;

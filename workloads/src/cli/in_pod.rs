@@ -5,12 +5,12 @@ use std::path::Path;
 use anyhow::{Result, bail};
 
 use super::command::Command;
-use super::flags::{Parsed, WithOptions};
+use super::flags::Parsed;
 use crate::cluster::kubernetes::{Link, Order, STORE};
 use crate::config::{LeftOut, RunArgs, Settings};
 
 /// Performs the run that the launcher orders, and sends its files back. Returns only if the order cannot be read.
-pub(super) fn serve(run: impl FnOnce(&WithOptions<RunArgs>, &Order) -> Result<()>) -> Result<()> {
+pub(super) fn serve(run: impl FnOnce(&RunArgs, &Order) -> Result<()>) -> Result<()> {
     let link = Link::open()?;
     let log = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
     log.with_ansi(false).init();
@@ -18,7 +18,7 @@ pub(super) fn serve(run: impl FnOnce(&WithOptions<RunArgs>, &Order) -> Result<()
     link.finish(&Path::new(STORE).join("latest"), outcome)
 }
 
-fn flags(order: &Order) -> Result<WithOptions<RunArgs>> {
+fn flags(order: &Order) -> Result<RunArgs> {
     match Command::parse(["workloads".to_owned()].iter().chain(&order.arguments))? {
         Command::Run(Parsed(flags)) => Ok(flags),
         _ => bail!("the runner in a pod performs only `run`"),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 
-use crate::system::quoted;
+use nemesis::os::shell::quoted;
 
 const SYSTEM_FILE: &str = "system.toml";
 const SAMPLE_STORE: (&str, &str) = ("notes.py", include_str!("../../../docs/tutorial/notes.py"));
@@ -91,7 +91,7 @@ impl Template {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct InitArgs {
+pub(crate) struct InitArgs {
     /// How clients reach the store, or how it is started
     #[arg(value_enum, default_value = "http")]
     template: Template,

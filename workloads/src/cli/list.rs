@@ -2,12 +2,13 @@
 
 use std::fmt::Write;
 
-use nemesis::plan::{FAULT_NAMES, LATER_FAULT_NAMES, Preset, triggered_names};
+use nemesis::plan::{FAULT_NAMES, OVERRIDABLE_FAULT_NAMES, triggered_names};
 
 use crate::config::DEFAULT_FAULTS;
 use crate::system::System;
 use crate::system::planted_bugs::BUGS;
 use crate::workload;
+use nemesis::plan::PRESETS;
 
 /// Width of the column of names.
 const NAMES: usize = 16;
@@ -37,12 +38,12 @@ pub fn text() -> String {
         DEFAULT_FAULTS.join(", ")
     ));
     line("\nfault presets, for --nemesis:".into());
-    for preset in Preset::all() {
+    for preset in PRESETS.iter() {
         line(format!("  {:NAMES$} {}", preset.name, preset.purpose));
     }
     line(format!(
         "\nfaults, for --nemesis:\n  {}",
-        [&FAULT_NAMES[..], LATER_FAULT_NAMES].concat().join("\n  ")
+        [&FAULT_NAMES[..], OVERRIDABLE_FAULT_NAMES].concat().join("\n  ")
     ));
     line("\nfaults for --cluster kubernetes only:\n  delete-pod\n  delete-pod-leader".into());
     line(format!(

@@ -11,33 +11,23 @@ mod hunt;
 mod in_pod;
 mod init;
 mod jobs;
-pub(crate) mod list;
-mod released;
+pub mod list;
 mod short;
 pub(crate) mod up;
 
-pub use crate::campaign::ManyArgs;
-pub use crate::campaign::controls::ControlsArgs;
-#[doc(hidden)]
-pub use crate::campaign::kubernetes::serve_job_pod;
-pub use crate::campaign::matrix::MatrixArgs;
-pub use crate::campaign::reduce::{ReduceArgs, ReductionArgs};
-pub use crate::campaign::scorecard::ScorecardArgs;
-pub use crate::campaign::soak::SoakArgs;
-pub use crate::config::{ClusterKind, RunArgs};
-pub use crate::runner::bench::BenchArgs;
-pub use crate::serve::ServeArgs;
-pub use command::{AnalyzeArgs, StoreArgs};
-pub use doctor::DoctorArgs;
+pub(crate) use command::Command;
 pub use execute::main;
-pub use export::ExportArgs;
-#[doc(hidden)]
-pub use released::serve_if_in_pod;
-pub use released::{Cli, Command, completion_script, hunt, init, parse};
-pub use up::UpArgs;
 
 /// What is wrong with a command line, and how to fix it, in one line.
 #[must_use]
 pub fn one_line(error: &clap::Error) -> String {
     nemesis::cli::one_line(error, "workloads")
 }
+
+/// Checks a command line, the program's name included, and does not run it.
+pub fn check(words: Vec<String>) -> Result<(), clap::Error> {
+    Command::parse(words).map(drop)
+}
+
+#[cfg(test)]
+pub(crate) use flags::Parsed;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use nemesis::cluster_file::ClusterFile;
+use nemesis::control::cluster_file::ClusterFile;
 use nemesis::control::{Answer, Client, ClientError, Question};
 use nemesis::{FaultKind, FaultSpec, Target};
 use nix::sys::signal::{Signal, kill};
@@ -17,7 +17,7 @@ use crate::cluster::binary::Binary;
 use crate::cluster::{Cluster, Isolation, LabNetwork, LabSpec, StartPlan, loopback_reason};
 use crate::record::folder::{RunDir, is_run};
 use crate::system::planted_bugs::Bug;
-use crate::system::{DriverKind, System, SystemSpec};
+use crate::system::{DriverKind, System};
 
 /// How long a cluster may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -43,8 +43,8 @@ pub struct UpArgs {
     #[arg(long, value_parser = Bug::typed, value_name = "NAME")]
     pub bug: Option<&'static Bug>,
     /// The lab's network: switch (in user space), iptables (a kernel bridge) or auto
-    #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
-    pub net: nemesis::lab::Net,
+    #[arg(long, default_value_t = nemesis::backend::lab::Net::Auto, value_name = "NET")]
+    pub net: nemesis::backend::lab::Net,
     /// Port of the first node on 127.0.0.1; the other nodes get the next ports. Default: free ports
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub port: Option<u16>,
@@ -54,51 +54,31 @@ pub struct UpArgs {
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
-}
-
-/// The flags of `up` that prepare the nodes for further faults.
-#[derive(Debug, Clone, Default, Args)]
-pub(super) struct UpExtras {
     /// Keep the nodes' data on simulated disks, for `nemesis disk` and `nemesis power-failure`
     #[arg(long)]
     disks: bool,
     /// Trace the functions whose name or source file contains this, for `nemesis hold`
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "PATTERN")]
     functions: Option<String>,
+    /// Where the nodes run. Default: the lab, or loopback if the machine forbids the lab and the system file allows it
+    #[arg(long)]
+    cluster: Option<Isolation>,
 }
 
 /// Starts a cluster, and prints a line per node. A supervisor process keeps running until `down` stops it.
-///
-/// # Errors
-/// When a cluster is running already, or this one does not come up.
-pub fn up(args: &UpArgs, system: &System) -> Result<()> {
-    start(
-        args,
-        &SystemSpec::from_released(system)?,
-        &UpExtras::default(),
-        None,
-    )
-}
-
-/// See [`up`].
-pub(super) fn start(
-    args: &UpArgs,
-    system: &SystemSpec,
-    extras: &UpExtras,
-    isolation: Option<Isolation>,
-) -> Result<()> {
+pub(super) fn start(args: &UpArgs, system: &System) -> Result<()> {
     if system.driver == DriverKind::StdinJson {
         bail!("stdin-json nodes have no ports to connect to: use `run`, not `up`");
     }
-    if extras.disks && !system.uses_disk() {
+    if args.disks && !system.uses_disk() {
         bail!(
             "system {} keeps no files in {{data}}: remove --disks",
             system.name
         );
     }
-    let network = LabNetwork::checked(isolation, args.net, system)?;
+    let network = LabNetwork::checked(args.cluster, args.net, system)?;
     if network == LabNetwork::Loopback {
-        ensure!(!extras.disks, "--disks is not possible: {}", loopback_reason());
+        ensure!(!args.disks, "--disks is not possible: {}", loopback_reason());
         if std::env::var_os(DETACHED).is_none() {
             nemesis::complain!("{}", loopback_reason());
         }
@@ -118,7 +98,7 @@ pub(super) fn start(
     // Build here, so that cargo's output reaches the terminal.
     Binary::of(system, args.bug.map(|bug| bug.name))?;
     if args.foreground {
-        return supervise(args, system, extras, network);
+        return supervise(args, system, network);
     }
     system.require_file("`up` without --foreground")?;
     std::fs::create_dir_all(&args.store)
@@ -131,7 +111,7 @@ pub(super) fn start(
         .open(&log)
         .and_then(|file| file.set_len(0).map(|()| file))
         .with_context(|| format!("cannot write {}", log.display()))?;
-    let mut supervisor = nemesis::itself::this_program()
+    let mut supervisor = nemesis::os::current_exe::this_program()
         .context("cannot find the path of this program")?
         .args(std::env::args_os().skip(1))
         .arg("--foreground")
@@ -166,7 +146,7 @@ pub(super) fn start(
 /// The environment variable that tells a supervisor to detach from the terminal.
 const DETACHED: &str = "ORDEAL_DETACHED";
 
-fn supervise(args: &UpArgs, system: &SystemSpec, extras: &UpExtras, network: LabNetwork) -> Result<()> {
+fn supervise(args: &UpArgs, system: &System, network: LabNetwork) -> Result<()> {
     let detached = std::env::var_os(DETACHED).is_some();
     if detached {
         // Start a new session, so that the supervisor survives when the terminal closes.
@@ -183,7 +163,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec, extras: &UpExtras, network: Lab
         jiff::Timestamp::now(),
     )?;
     // The lab has real disks and clocks, unless it is told to expect a fault that needs simulated ones.
-    let expected = extras.disks.then(|| {
+    let expected = args.disks.then(|| {
         FaultSpec::from(FaultKind::PowerFailure {
             target: Target::All,
             torn: false,
@@ -197,7 +177,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec, extras: &UpExtras, network: Lab
             seed: 0,
             faults: expected.as_slice(),
             has_all_faults: false,
-            functions: extras.functions.as_deref(),
+            functions: args.functions.as_deref(),
             watches_files: false,
             owner,
         },
@@ -304,7 +284,8 @@ pub fn down(store: &Path) -> Result<()> {
         .with_context(|| format!("cannot stop process {owner}, which owns the cluster"))?;
     let deadline = Instant::now() + STOP_TIMEOUT;
     // The owner may remain as a zombie, so watch its file and its socket instead of its process id.
-    while folder.join(nemesis::cluster_file::FILE_NAME).exists() || Client::connect(&folder).is_ok() {
+    while folder.join(nemesis::control::cluster_file::FILE_NAME).exists() || Client::connect(&folder).is_ok()
+    {
         if Instant::now() > deadline {
             bail!(
                 "process {owner} is still running after {STOP_TIMEOUT:?}; stop it and its cluster with kill -9 \
@@ -363,7 +344,7 @@ fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
         )
     };
     let folder = store.join("current");
-    if !folder.join(nemesis::cluster_file::FILE_NAME).exists() {
+    if !folder.join(nemesis::control::cluster_file::FILE_NAME).exists() {
         bail!("{}", none());
     }
     let folder = folder.canonicalize().with_context(none)?;
@@ -379,7 +360,7 @@ fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
         );
     }
     if called.is_err() {
-        let _ = std::fs::remove_file(folder.join(nemesis::cluster_file::FILE_NAME));
+        let _ = std::fs::remove_file(folder.join(nemesis::control::cluster_file::FILE_NAME));
         if is_run(&folder) {
             bail!(
                 "{}. The last run was killed; check its history with `workloads analyze {}`",

@@ -20,8 +20,8 @@ use crate::exercise::{
 };
 use crate::generator::Invocation;
 use crate::system::{
-    Answer, Call, DriverKind, DumpSource, ExerciseTable, Member, Outcome, RequestSource, SystemSpec,
-    Template, call_of,
+    Answer, Call, DriverKind, DumpSource, ExerciseTable, Member, Outcome, RequestSource, System, Template,
+    call_of,
 };
 
 /// The error of a dump that exceeds [`LARGEST_DUMP`]. The HTTP transport has the same limit and error.
@@ -33,7 +33,7 @@ const SHELL_LIMIT: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(crate) struct Exerciser {
     pub(crate) table: ExerciseTable,
-    system: SystemSpec,
+    system: System,
     /// The working directory of shell commands.
     here: PathBuf,
     nodes: usize,
@@ -45,7 +45,7 @@ pub(crate) struct Exerciser {
 
 impl Exerciser {
     /// `None` if the system has no such table. `here` is the folder of its programs.
-    pub(crate) fn new(system: &SystemSpec, here: &Path, nodes: usize) -> Option<Self> {
+    pub(crate) fn new(system: &System, here: &Path, nodes: usize) -> Option<Self> {
         Some(Self {
             table: system.exercise.clone()?,
             system: system.clone(),

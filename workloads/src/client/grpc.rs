@@ -18,10 +18,8 @@ use tokio::time::{timeout, timeout_at};
 use super::http::WatchResult;
 use super::open_streams::{OpenStreams, Watch};
 use super::pool::Pool;
-use super::{Lost, Transport, bind_params};
-use crate::system::{
-    Answer, Bindings, Body, Call, Change, DriverKind, Encoding, Stream, System, SystemSpec, Tls, marks_rpc,
-};
+use super::{Lost, bind_params};
+use crate::system::{Answer, Bindings, Call, Change, DriverKind, Encoding, Rpc, Stream, System, Tls};
 
 /// How long the comparison of one request with the schema may take.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -92,11 +90,11 @@ impl Process {
 
 impl Grpc {
     /// The transport of `system`. `program` is `ordeal-drivers`.
-    pub(crate) fn new(program: PathBuf, system: &SystemSpec) -> anyhow::Result<Self> {
+    pub(crate) fn new(program: PathBuf, system: &System) -> anyhow::Result<Self> {
         let protos = system.grpc.clone().unwrap_or_default();
         let identity = system.login.identity.as_ref();
         let mut setup = protos.to_json(system);
-        setup["tls"] = (system.driver == DriverKind::Https).into();
+        setup["tls"] = (system.driver == DriverKind::Grpcs).into();
         setup["identity"] = serde_json::to_value(identity.map(|files| (&files.certificate, &files.key)))?;
         setup["reflection_metadata"] = json!(system.constant_metadata(&bind_params(system)));
         setup["ca"] = serde_json::to_value(&system.tls.ca)?;
@@ -138,28 +136,14 @@ impl Grpc {
     }
 
     /// Gives a call to a process, and returns that process.
-    async fn start(&self, node: SocketAddr, call: Call, stream: bool, check: bool) -> Result<Process, Lost> {
-        let Call::Http {
-            path,
-            mut headers,
-            body,
-            ..
-        } = call
-        else {
-            return Err(Lost::unsent("a command cannot be sent over gRPC"));
-        };
-        headers.retain(|header| !marks_rpc(header));
-        let message = match body {
-            Some(Body::Json(json)) => json,
-            _ => json!({}),
-        };
+    async fn start(&self, node: SocketAddr, call: Rpc, stream: bool, check: bool) -> Result<Process, Lost> {
         let mut process = match self.idle.take(node) {
             Some(process) => process,
             None => self.spawn(node).await?,
         };
         process.id += 1;
         let request = json!({
-            "id": process.id, "method": path, "metadata": headers, "message": message, "stream": stream, "check": check,
+            "id": process.id, "method": call.name, "metadata": call.metadata, "message": call.message, "stream": stream, "check": check,
         });
         process.write(request).await?;
         Ok(process)
@@ -183,8 +167,10 @@ impl Grpc {
             .rpcs()
             .filter(|request| !request.section.starts_with("variant."))
         {
+            let Call::Rpc(call) = request.call.fill(params, false) else {
+                continue;
+            };
             let exchange = async {
-                let call = request.call.fill(params, false);
                 let mut process = self.start(node, call, request.stream.is_some(), true).await?;
                 let reply = process.read().await?;
                 self.idle.give(node, process);
@@ -209,7 +195,7 @@ impl Grpc {
     pub(super) async fn follow(
         &self,
         watch: &Watch,
-        call: Call,
+        call: Rpc,
         stream: &Stream,
         encoding: Encoding,
     ) -> Result<WatchResult, Lost> {
@@ -247,10 +233,8 @@ impl Grpc {
         }
         Ok(WatchResult::Changes(changes))
     }
-}
 
-impl Transport for Grpc {
-    async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
+    pub(super) async fn exchange(&self, node: SocketAddr, call: Rpc) -> Result<Answer, Lost> {
         let mut process = self.start(node, call, false, false).await?;
         let (response, end) = match process.read().await? {
             Reply::Message { message } => (message, process.read().await?),

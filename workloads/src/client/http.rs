@@ -7,8 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nemesis::https::Identity;
-use nemesis::os::internal::{ClientConfig, https_config};
+use nemesis::os::https::{ClientConfig, Identity, https_config};
 use parking_lot::Mutex;
 use reqwest::Url;
 use serde_json::Value as Json;

@@ -146,7 +146,6 @@ impl Client {
         patience: Duration,
     ) -> Result<Self, ClientError> {
         let wire = match driver {
-            DriverKind::Http | DriverKind::Https | DriverKind::StdinJson => Wire::Http,
             #[cfg(feature = "redis")]
             DriverKind::Redis => Wire::Redis(redis::Redis::new(&login)),
             #[cfg(not(feature = "redis"))]
@@ -157,6 +156,7 @@ impl Client {
             DriverKind::Postgres => left_out!("postgres"),
             DriverKind::Zookeeper => Wire::Zookeeper(zookeeper::Zookeeper::default()),
             DriverKind::Nats => Wire::Nats(nats::Nats::new(&login)),
+            _ => Wire::Http,
         };
         Self::over(driver, login, tls, wire, patience)
     }
@@ -335,9 +335,10 @@ impl Client {
 
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
         let node = self.current(node);
-        if let Some(grpc) = self.grpc.as_ref().filter(|_| call.is_rpc()) {
-            return grpc.exchange(node, call).await;
-        }
+        let call = match (&self.grpc, call) {
+            (Some(grpc), Call::Rpc(call)) => return grpc.exchange(node, call).await,
+            (_, call) => call,
+        };
         match &*self.wire {
             Wire::Http => self.http.exchange(node, call).await,
             #[cfg(feature = "redis")]

@@ -213,9 +213,9 @@ impl Client {
             stream: bindings.number(STREAM),
         };
         let encoding = system.values.encode;
-        let heard = match self.grpc.as_ref().filter(|_| call.is_rpc()) {
-            Some(grpc) => grpc.follow(&watch, call, stream, encoding).await,
-            None => {
+        let heard = match (&self.grpc, call) {
+            (Some(grpc), Call::Rpc(call)) => grpc.follow(&watch, call, stream, encoding).await,
+            (_, call) => {
                 self.http
                     .follow(&watch, call, (stream, &step.rules), encoding)
                     .await

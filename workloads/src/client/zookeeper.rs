@@ -28,7 +28,7 @@ const LARGEST: usize = 4 << 20;
 /// Carries commands to ZooKeeper, each over a session of its own with one server.
 #[derive(Debug, Default)]
 pub(super) struct Zookeeper {
-    idle: Pool<Session>,
+    idle: Pool<ZookeeperSession>,
 }
 
 impl Transport for Zookeeper {
@@ -43,7 +43,7 @@ impl Transport for Zookeeper {
         let request = Request::of(&words).map_err(Lost::unsent)?;
         let mut session = match self.idle.take(node) {
             Some(session) => session,
-            None => Session::open(node).await.map_err(Lost::unsent)?,
+            None => ZookeeperSession::open(node).await.map_err(Lost::unsent)?,
         };
         match session.carry(&request).await {
             Ok(reply) => {
@@ -147,12 +147,12 @@ impl Request {
 
 /// A session with one server; it carries one request at a time.
 #[derive(Debug)]
-struct Session {
+struct ZookeeperSession {
     stream: TcpStream,
     asked: i32,
 }
 
-impl Session {
+impl ZookeeperSession {
     async fn open(node: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(node).await?;
         stream.set_nodelay(true)?;
@@ -312,7 +312,7 @@ mod tests {
             stream.shutdown().await.expect("closed");
             stream
         };
-        let (session, _stream) = tokio::join!(Session::open(address), server);
+        let (session, _stream) = tokio::join!(ZookeeperSession::open(address), server);
         let error = session.expect_err("no session").to_string();
         assert!(crate::system::is_unavailable(&error), "{error}");
     }

@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 
 use super::shell::Script;
 use crate::client::Client;
-use crate::system::{Bindings, CustomKind, Member, SystemSpec};
+use crate::system::{Bindings, CustomKind, Member, System};
 
 /// How long an action's shell command may take.
 const SHELL_LIMIT: Duration = Duration::from_secs(10);
@@ -21,7 +21,7 @@ pub(super) struct Operator(Arc<Mutex<Option<(Handle, Client)>>>);
 
 impl Operator {
     /// Defines the system's actions. Their shell commands run in `folder`.
-    pub(super) fn of(system: &SystemSpec, members: &[Member], folder: &Path, nemesis: &mut Nemesis) -> Self {
+    pub(super) fn of(system: &System, members: &[Member], folder: &Path, nemesis: &mut Nemesis) -> Self {
         let operator = Self::default();
         for (name, fault) in system.deployment.faults.clone() {
             if matches!(fault.kind, CustomKind::Damage(..)) {
@@ -46,13 +46,7 @@ impl Operator {
         Ok(self.0.lock().clone().ok_or("the cluster is not ready yet")?)
     }
 
-    fn act(
-        &self,
-        system: &SystemSpec,
-        kind: &CustomKind,
-        member: &Member,
-        folder: &Path,
-    ) -> Result<(), String> {
+    fn act(&self, system: &System, kind: &CustomKind, member: &Member, folder: &Path) -> Result<(), String> {
         let (runtime, client) = self.connection()?;
         let bound = bindings(system, &client, member);
         match kind {
@@ -69,7 +63,7 @@ impl Operator {
 }
 
 /// The placeholders of a request or command for `member`.
-pub(super) fn bindings<'a>(system: &'a SystemSpec, client: &Client, member: &Member) -> Bindings<'a> {
+pub(super) fn bindings<'a>(system: &'a System, client: &Client, member: &Member) -> Bindings<'a> {
     let here = system.here.as_deref().unwrap_or(Path::new("."));
     let bound = Bindings::new().text("port", member.client.port().to_string());
     let bound = (system.params.iter()).fold(bound, |bound, (name, text)| bound.text(name, text));

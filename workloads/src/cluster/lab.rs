@@ -6,25 +6,24 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use nemesis::cluster_file::BackendKind;
-use nemesis::internal::{expect_exits_on_stall, lose_replies_with, supervise};
-use nemesis::lab::internal::{Addresses, Reservation};
-use nemesis::lab::{self, Forwarding, Lab, LabOptions, Launch, NodeExtras, NodeSpec, Seat};
+use nemesis::backend::lab::{
+    self, Addresses, Forwarding, Lab, LabHandle, LabOptions, Launch, NodeSpec, Reservation,
+};
+use nemesis::control::cluster_file::BackendKind;
 use nemesis::{Ability, FaultSpec, NodeId, NodeState};
 use regex_lite::Regex;
 use tokio::runtime::Runtime;
 
-use super::assertion_output;
-use super::binary;
 use super::binary::Binary;
 use super::network::{LabNetwork, routing, with_loopback_advice};
 use super::placeholders::{self, Viewer, endpoint};
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::{LivenessProbe, Probe, Roles};
 use super::shell::{self, Script};
-use super::{Cluster, Member};
+use super::{Cluster, Member, assertion_output, binary};
 use crate::simulation::HINT;
-use crate::system::{ARGS, Bindings, Deployment, Role, SystemSpec, Template};
+use crate::system::{ARGS, Bindings, Deployment, Role, System, Template};
+use nemesis::backend::lab::{Commands, DiskSpec};
 
 /// Starts local processes, as `[node]` says.
 pub(super) struct LabProvisioner {
@@ -34,11 +33,11 @@ pub(super) struct LabProvisioner {
     package: Option<String>,
     bug: Option<String>,
     network: LabNetwork,
-    seat: Option<Seat>,
+    seat: Option<LabHandle>,
 }
 
 impl LabProvisioner {
-    pub(super) fn new(system: &SystemSpec, bug: Option<&str>, network: LabNetwork) -> Result<Self> {
+    pub(super) fn new(system: &System, bug: Option<&str>, network: LabNetwork) -> Result<Self> {
         let hashed = |path: PathBuf| anyhow::Ok((path.clone(), binary::sha256(&path)?));
         Ok(Self {
             binary: Binary::of(system, bug)?,
@@ -75,7 +74,7 @@ impl Provisioner for LabProvisioner {
     }
 
     /// The caller's process stays outside the lab, and exits with the code of the one inside.
-    fn enter(&mut self, system: &SystemSpec) -> Result<()> {
+    fn enter(&mut self, system: &System) -> Result<()> {
         self.seat = Some(self.network.enter(system)?);
         Ok(())
     }
@@ -140,20 +139,16 @@ impl Cluster {
     ///
     /// # Errors
     /// When the machine lacks something or a node does not start.
-    pub(super) fn in_lab(seat: Seat, plan: &LabSpec<'_>) -> Result<Self> {
+    pub(super) fn in_lab(seat: LabHandle, plan: &LabSpec<'_>) -> Result<Self> {
         (plan.start.system.require_size(plan.start.nodes)).map_err(anyhow::Error::msg)?;
-        if lab::internal::has_namespaces(&seat) {
+        if seat.has_namespaces {
             return Self::start_nodes(seat, plan, None);
         }
         let mut system = plan.start.system.clone();
         let ports =
             (0..plan.start.nodes).map(|place| Vec::from_iter(BTreeSet::from_iter(system.ports_of(place))));
-        let reservation = Addresses::reserve(
-            ports.collect(),
-            system.deployment.startup.localhost,
-            routing(&plan.start),
-        )?;
-        system.deployment.startup.addresses = Some(reservation.addresses.clone());
+        let reservation = Addresses::reserve(ports.collect(), system.node.localhost, routing(&plan.start))?;
+        system.node.addresses = Some(reservation.addresses.clone());
         let start = StartPlan {
             system: &system,
             ..plan.start
@@ -161,7 +156,7 @@ impl Cluster {
         Self::start_nodes(seat, &LabSpec { start, ..*plan }, Some(reservation))
     }
 
-    fn start_nodes(seat: Seat, plan: &LabSpec<'_>, loopback: Option<Reservation>) -> Result<Self> {
+    fn start_nodes(seat: LabHandle, plan: &LabSpec<'_>, loopback: Option<Reservation>) -> Result<Self> {
         let deployment = &plan.start.system.deployment;
         let specs = (0..plan.start.nodes).map(|place| spec(plan, deployment, place));
         let specs = specs.collect::<Result<Vec<_>>>()?;
@@ -193,8 +188,8 @@ impl Cluster {
             ..LabOptions::default()
         };
         let started = match loopback {
-            Some(reservation) => lab::internal::start_on_loopback(seat, reservation, options.seed, specs),
-            None => Lab::start_with(seat, &options, specs),
+            Some(reservation) => lab::start_on_loopback(seat, reservation, options.seed, specs),
+            None => Lab::start(seat, &options, specs),
         };
         let lab = started.map_err(|error| match error {
             lab::LabError::Unsupported(_) => {
@@ -216,7 +211,7 @@ impl Cluster {
         });
         let members = members.collect();
         let backend = Box::new(lab.backend());
-        let replies = lab::internal::replies(&lab);
+        let replies = lab.replies();
         let parts = super::Parts {
             deployment: Box::new(lab),
             backend,
@@ -229,12 +224,12 @@ impl Cluster {
         let mut cluster = Self::assemble(parts, plan.start.system, plan.start.dir)?;
         cluster.roles = roles(plan, deployment)?;
         let mut nemesis = cluster.nemesis.lock();
-        lose_replies_with(&mut nemesis, replies);
+        nemesis.lose_replies_with(replies);
         if plan.start.system.scope.exits_on_stall {
-            expect_exits_on_stall(&mut nemesis);
+            nemesis.expect_exits_on_stall();
         }
         for (node, policy) in &cluster.roles.supervised {
-            supervise(&mut nemesis, node, *policy);
+            nemesis.supervise(node, *policy);
         }
         drop(nemesis);
         Ok(cluster.with_dependencies(deployment.dependencies(plan.start.nodes)))
@@ -242,9 +237,9 @@ impl Cluster {
 }
 
 /// The programs of the later versions.
-fn upgrades(system: &SystemSpec) -> Result<Vec<PathBuf>> {
+fn upgrades(system: &System) -> Result<Vec<PathBuf>> {
     let find = |word| binary::find(&system.fill_program(word), system.here.as_deref());
-    let programs: Result<_> = system.deployment.upgrades.iter().map(find).collect();
+    let programs: Result<_> = system.node.upgrades.iter().map(find).collect();
     programs.context("`upgrades` of [node]")
 }
 
@@ -257,19 +252,12 @@ fn processes(
     dir: &Path,
     bound: &Bindings<'_>,
     once: &[String],
-) -> Result<NodeExtras> {
-    let mut extras = NodeExtras::default();
-    extras.prepare_within = plan.start.system.ready_within();
-    let defaults = &plan.start.system.defaults;
-    extras.disk_rules = defaults.disk;
-    lab::internal::set_atomic_write(&mut extras, defaults.atomic_write);
-    lab::internal::spare_files(&mut extras, Vec::from_iter(defaults.spare.clone()));
-    let (startup, files) = (&deployment.startup, &plan.start.system.node.files);
+) -> Result<Commands> {
+    let (mut prepare, mut processes) = (Vec::new(), Vec::new());
+    let (startup, files) = (&plan.start.system.node, &plan.start.system.node.files);
     if startup.run_in_data && !files.is_empty() {
         let args = files.keys().map(|name| dir.join(name).into()).chain([".".into()]);
-        extras
-            .prepare
-            .push(Launch::new("cp".into(), args.collect(), Vec::new()));
+        prepare.push(Launch::new("cp".into(), args.collect(), Vec::new()));
     }
     let always = arguments(
         if place == 0 {
@@ -284,16 +272,18 @@ fn processes(
         let user = part
             .role
             .and_then(|role| role.user.as_ref())
-            .or(deployment.user.as_ref());
-        let launch =
-            |program, args, env| lab::internal::as_user(Launch::new(program, args, env), user.cloned());
+            .or(plan.start.system.node.user.as_ref());
+        let launch = |program, args, env| Launch {
+            user: user.cloned(),
+            ..Launch::new(program, args, env)
+        };
         if let Some(script) = part.before_start {
             let args = vec!["-ec".into(), script.fill_shell(&part.bound).into()];
-            extras.prepare.push(launch(shell::SH.into(), args, env.clone()));
+            prepare.push(launch(shell::SH.into(), args, env.clone()));
         }
         let bug = plan
             .bug
-            .filter(|_| extras.processes.is_empty() && !part.command.is_empty());
+            .filter(|_| processes.is_empty() && !part.command.is_empty());
         let words_with = |further: &[String]| {
             let words = part.command_line(further).into_iter().map(OsString::from);
             words.chain(bug.into_iter().flat_map(|bug| ["--bug".into(), bug.into()]))
@@ -301,20 +291,23 @@ fn processes(
         let mut words = words_with(&always);
         if let Some(program) = words.next() {
             let program = binary::find(Path::new(&program), plan.start.system.here.as_deref())?;
-            assertion_output::request(&mut env, dir, extras.processes.len() + 1);
+            assertion_output::request(&mut env, dir, processes.len() + 1);
             let first_args =
                 (!once.is_empty()).then(|| words_with(&[&always, once].concat()).skip(1).collect());
-            let launch = launch(program, words.collect(), env);
-            extras
-                .processes
-                .push(lab::internal::with_first_args(launch, first_args));
+            processes.push(Launch {
+                first_args,
+                ..launch(program, words.collect(), env)
+            });
         }
     }
     ensure!(
-        !extras.processes.is_empty(),
+        !processes.is_empty(),
         "[node] has no `command`, so the nodes cannot be started"
     );
-    Ok(extras)
+    Ok(Commands {
+        prepare,
+        versions: vec![processes],
+    })
 }
 
 fn arguments(words: &[Template], bound: &Bindings<'_>) -> Vec<String> {
@@ -322,28 +315,33 @@ fn arguments(words: &[Template], bound: &Bindings<'_>) -> Vec<String> {
 }
 
 /// What the node at `place` runs.
-pub(super) fn spec(
-    plan: &LabSpec<'_>,
-    deployment: &Deployment,
-    place: usize,
-) -> Result<(NodeSpec, NodeExtras)> {
-    let (system, startup) = (plan.start.system, &deployment.startup);
+pub(super) fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<NodeSpec> {
+    let (system, startup) = (plan.start.system, &plan.start.system.node);
     let (dir, bound) = create_node_dir(plan, place)?;
     let versions = |bound: &Bindings<'_>, once: Vec<String>| {
-        let mut extras = processes(plan, deployment, place, &dir, bound, &once)?;
+        let mut commands = processes(plan, deployment, place, &dir, bound, &once)?;
         for program in upgrades(system)? {
             let bound = bound.clone().text("program", program.to_string_lossy());
-            (extras.upgrades).push(processes(plan, deployment, place, &dir, &bound, &once)?.processes);
+            commands
+                .versions
+                .extend(processes(plan, deployment, place, &dir, &bound, &once)?.versions);
         }
-        anyhow::Ok(extras)
+        anyhow::Ok(commands)
     };
     let (bootstrap, join) = (&startup.args.bootstrap, &startup.args.join);
-    let mut extras = versions(
+    let commands = versions(
         &bound,
         arguments(if place == 0 { bootstrap } else { join }, &bound),
     )?;
-    if deployment.rejoin.is_some() || startup.args.has_first_start() {
-        let params = deployment.rejoin.iter().flat_map(|rejoin| &rejoin.params);
+    let mut spec = NodeSpec::new(NodeId::numbered(place + 1), dir.clone(), commands);
+    if plan.start.system.node.rejoin.is_some() || startup.args.has_first_start() {
+        let params = plan
+            .start
+            .system
+            .node
+            .rejoin
+            .iter()
+            .flat_map(|rejoin| &rejoin.params);
         let bound = params.fold(bound, |bound, (name, text)| {
             bound.named(name.clone(), text.as_str())
         });
@@ -361,41 +359,29 @@ pub(super) fn spec(
                 ),
             ),
         };
-        let later = versions(&bound, once)?;
-        let versions = [vec![later.processes], later.upgrades].concat();
-        lab::internal::set_rejoin_commands(&mut extras, later.prepare, versions);
+        spec.rejoin = Some(versions(&bound, once)?);
     }
     if startup.localhost {
-        lab::internal::set_localhost_ports(&mut extras, system.ports_of(place));
+        spec.localhost_ports = system.ports_of(place);
     }
-    if plan.start.faults.iter().any(|it| it.kind.family() == "hold-call") {
-        lab::internal::expect_holds(&mut extras);
-    }
-    if let Some(pattern) = plan.start.functions {
-        lab::internal::trace_functions(&mut extras, pattern);
-    }
-    if startup.run_in_data {
-        lab::internal::run_in_data(&mut extras);
-    }
-    if startup.in_turn && place > 0 {
-        lab::internal::defer_start(&mut extras);
-    }
-    let main = lab::internal::take_main_process(&mut extras);
-    let forward = vec![Forwarding {
-        port: endpoint(system, place).port(),
-        host_port: plan.host_port.map_or(0, |first| first + place as u16),
-    }];
-    let spec = NodeSpec {
-        id: NodeId::numbered(place + 1),
-        program: main.program,
-        args: main.args,
-        env: main.env,
-        log: dir.join("node.log"),
-        data: dir.join(DATA),
-        dir,
-        forward,
-    };
-    Ok((spec, extras))
+    Ok(NodeSpec {
+        prepare_within: system.ready_within(),
+        disk: DiskSpec {
+            rules: system.defaults.disk,
+            atomic_write: system.defaults.atomic_write,
+            spared: Vec::from_iter(system.defaults.spare.clone()),
+            expects_holds: plan.start.faults.iter().any(|it| it.kind.family() == "hold-call"),
+            ..DiskSpec::default()
+        },
+        forward: vec![Forwarding {
+            port: endpoint(system, place).port(),
+            host_port: plan.host_port.map_or(0, |first| first + place as u16),
+        }],
+        runs_in_data: startup.run_in_data,
+        is_deferred: startup.in_turn() && place > 0,
+        functions: plan.start.functions.map(str::to_owned),
+        ..spec
+    })
 }
 
 /// The command and scripts that `[node]` or one role contributes to a node.
@@ -436,8 +422,8 @@ fn parts<'a>(
     let own = Part {
         command: &plan.start.system.node.command,
         role: None,
-        before_start: deployment.before_start.as_ref(),
-        after_start: deployment.after_start.as_ref(),
+        before_start: plan.start.system.node.before_start.as_ref(),
+        after_start: plan.start.system.node.after_start.as_ref(),
         bound: bound.clone(),
     };
     let of_roles = deployment.roles_at(place).map(|role| Part {
@@ -459,7 +445,7 @@ pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles
     let has = |f: &str| system.operation.contains_key(f);
     let mut roles = Roles {
         allows_extra_key: has("set") && !has("scan") && system.setup.is_none() && system.workloads.is_empty(),
-        loopback: deployment.startup.addresses.as_ref().map(|it| it.routing),
+        loopback: plan.start.system.node.addresses.as_ref().map(|it| it.routing),
         ..Roles::default()
     };
     for place in 0..plan.start.nodes {
@@ -470,7 +456,7 @@ pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles
             .into_iter()
             .map(|port| socket(Viewer::Node(place), port));
         roles.sockets.insert(id.clone(), own.collect());
-        if deployment.startup.in_turn && place > 0 {
+        if plan.start.system.node.in_turn() && place > 0 {
             roles.deferred.get_mut().push(id.clone());
         }
         roles.internal += usize::from(!deployment.serves_clients(place));

@@ -4,15 +4,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use nemesis::backend::admin::internal::set_tls;
 use nemesis::backend::admin::{AdminClient, AskOtherwise, refers_to};
-use nemesis::os::internal::https_config;
+use nemesis::os::https::https_config;
 use nemesis::{ClusterFile, NodeId};
 use tokio::runtime::Handle;
 
 use super::Member;
 use crate::client::{Client, Leader, Standing};
-use crate::system::{LeaderProbe, System, SystemSpec};
+use crate::system::{LeaderProbe, System};
 
 /// Queries the nodes of a cluster for the leader.
 #[derive(Debug, Clone)]
@@ -138,15 +137,11 @@ impl ProberSlot {
     }
 
     /// The client with which the nemesis finds the leader and changes members.
-    pub(super) fn admin_client(&self, file: &ClusterFile, system: &SystemSpec) -> Result<AdminClient> {
+    pub(super) fn admin_client(&self, file: &ClusterFile, system: &System) -> Result<AdminClient> {
         let tls = system.tls.clone();
         let config = https_config(file.identity.as_ref(), tls.ca.as_deref())?;
         let mut client = file.asker().context("cannot create the nemesis' HTTP client")?;
-        set_tls(
-            &mut client,
-            config,
-            Box::new(move |node| tls.name_of(node).map(str::to_owned)),
-        )?;
+        client.set_tls(config, Box::new(move |node| tls.name_of(node).map(str::to_owned)))?;
         Ok(match &system.leader {
             Some(_) => client.asking(self.for_nemesis()),
             None => client,

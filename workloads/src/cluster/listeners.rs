@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Result, bail};
+use nemesis::backend::lab::Routing;
 use nemesis::fault::probe::Probe;
-use nemesis::lab::internal::Routing;
 use nemesis::{Backend, NodeId};
 
 use super::Cluster;
@@ -17,7 +17,7 @@ impl Cluster {
     /// If clients (which connect to `tried`) or peers cannot reach `node`, returns a message that says where the node
     /// listens and which key of the system file to change.
     pub(crate) fn listening_advice(&self, node: &NodeId, tried: SocketAddr) -> Option<String> {
-        let listening = nemesis::lab::internal::listening(&self.lab()?, node).ok()?;
+        let listening = self.lab()?.listening(node).ok()?;
         let declared = self.roles.sockets.get(node)?;
         if self.roles.loopback.is_some() {
             return loopback_advice(node, &listening, declared);
@@ -34,7 +34,7 @@ impl Cluster {
             return Ok(());
         };
         for node in lab.nodes() {
-            let listening = nemesis::lab::internal::listening(&lab, node)?;
+            let listening = lab.listening(node)?;
             if let Some(address) = listening.iter().find(|it| !it.ip().is_loopback()) {
                 bail!(
                     "node {node} listens on {address}, which other machines may reach: make it listen on {{address}}, or use the full lab"

@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 
 use super::actions::{Operator, bindings};
 use super::shell::Script;
-use crate::system::{Member, MemberCall, MemberRequest, SystemSpec};
+use crate::system::{Member, MemberCall, MemberRequest, System};
 
 /// How long a shell command may take. A new member may first have to copy all data.
 const SHELL_LIMIT: Duration = Duration::from_secs(20);
 
 pub(super) struct Membership {
     pub(super) operator: Operator,
-    pub(super) system: SystemSpec,
+    pub(super) system: System,
     pub(super) members: Vec<Member>,
     /// Where shell commands run.
     pub(super) folder: PathBuf,

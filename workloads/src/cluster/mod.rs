@@ -23,7 +23,6 @@ mod preparation;
 mod programs;
 mod provisioner;
 mod proxies;
-mod released;
 mod replicas;
 mod restartable;
 mod roles;
@@ -40,15 +39,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use nemesis::cluster_file::{self, BackendKind, ClusterFile, ClusterNode};
-use nemesis::internal::{Rejoin, set_rejoin};
-use nemesis::{Keeper, Nemesis, NodeId, control};
+use nemesis::control::cluster_file::{self, BackendKind, ClusterFile};
+use nemesis::fault::node::ClusterNode;
+use nemesis::{Nemesis, NodeId, Rejoin, Ticker, control};
 use parking_lot::Mutex;
 
 pub use crate::system::Member;
 pub(crate) use assertion_output::assertion_files;
+pub use compose::NODES as DOCKER_NODES;
 pub(crate) use compose::Project;
-pub use compose::{NODES as DOCKER_NODES, image};
 pub(crate) use external::{External, parse_endpoint};
 pub(crate) use lab::LabSpec;
 pub(crate) use leader::LeaderProber;
@@ -58,7 +57,6 @@ pub(crate) use network::{Isolation, LabNetwork, NOT_ON_LOOPBACK, loopback_reason
 pub(crate) use programs::programs_folder;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
-pub use released::LabPlan;
 pub use replicas::{ReplicaState, divergences};
 pub(crate) use restartable::{Boot, Restartable};
 pub(crate) use roles::LivenessProbe;
@@ -68,7 +66,7 @@ use crate::client::grpc::Grpc;
 use crate::client::program::Programs;
 use crate::client::{Client, ClientError};
 use crate::record::folder::RunDir;
-use crate::system::{Clients, Dependency, DriverKind, System, SystemSpec, Tls, is_elsewhere};
+use crate::system::{Clients, Dependency, DriverKind, System, Tls, is_elsewhere};
 
 /// How often a node is asked whether it is ready.
 const READY_EVERY: Duration = Duration::from_millis(20);
@@ -92,7 +90,7 @@ pub struct Cluster {
     pub members: Vec<Member>,
     /// Injects and heals faults.
     pub nemesis: Arc<Mutex<Nemesis>>,
-    keeper: Option<Keeper>,
+    keeper: Option<Ticker>,
     control: Option<control::Server>,
     deployment: Box<dyn Provisioned>,
     stops: Vec<Vec<String>>,
@@ -127,7 +125,7 @@ struct Parts {
 
 impl Cluster {
     /// Builds the cluster from its parts, writes `cluster.json`, and starts the nemesis' ticker.
-    fn assemble(parts: Parts, system: &SystemSpec, dir: &RunDir) -> Result<Self> {
+    fn assemble(parts: Parts, system: &System, dir: &RunDir) -> Result<Self> {
         let Parts {
             deployment,
             backend,
@@ -169,24 +167,21 @@ impl Cluster {
             members: members.clone(),
             folder: dir.path().to_owned(),
         };
-        nemesis.set_asker(
+        nemesis.set_admin(
             prober_slot
                 .admin_client(&file, system)?
                 .with_member_requests(Box::new(membership)),
         );
-        if let Some(rejoin) = &system.deployment.rejoin {
+        if let Some(rejoin) = &system.node.rejoin {
             let (empty_disk, add_first) = (rejoin.empty_disk, rejoin.add_first);
-            set_rejoin(
-                &mut nemesis,
-                Rejoin {
-                    empty_disk,
-                    add_first,
-                },
-            );
+            nemesis.set_rejoin(Rejoin {
+                empty_disk,
+                add_first,
+            });
         }
         let path = file.write(dir.path())?;
         let nemesis = Arc::new(Mutex::new(nemesis));
-        let keeper = Keeper::start(nemesis.clone()).context("cannot start the nemesis' thread")?;
+        let keeper = Ticker::start(nemesis.clone()).context("cannot start the nemesis' thread")?;
         let control =
             control::Server::start(dir.path(), nemesis.clone()).context("cannot open the control socket")?;
         Ok(Self {
@@ -226,7 +221,7 @@ impl Cluster {
     /// # Errors
     /// When the machine lacks something or a node does not start.
     pub(crate) fn launch(
-        seat: nemesis::lab::Seat,
+        seat: nemesis::backend::lab::LabHandle,
         plan: &LabSpec<'_>,
         runtime: &tokio::runtime::Runtime,
     ) -> Result<Self> {
@@ -456,7 +451,7 @@ impl Cluster {
     }
 
     fn end(&mut self) {
-        self.keeper.iter_mut().for_each(Keeper::retire);
+        self.keeper.iter_mut().for_each(Ticker::retire);
         // Wait for a fault in progress, which holds the nemesis' lock.
         drop(self.nemesis.try_lock_for(LAST_FAULT));
         drop(self.control.take());

@@ -1,14 +1,15 @@
 //! Chooses between the lab in namespaces and plain processes on loopback, and knows what the latter cannot do.
 
 use anyhow::{Context, Result, bail};
+use nemesis::backend::lab::{
+    self, LabHandle, Net, Routing, enter_without_namespaces, why_unavailable, works_on_loopback,
+};
 use nemesis::fault::{ClientFault, Event, Meanwhile, StormPart};
-use nemesis::lab::internal::{Routing, enter_without_namespaces, why_unavailable, works_on_loopback};
-use nemesis::lab::{self, Net, Seat};
 use nemesis::{Ability, FaultKind, FaultSpec};
 
 use super::provisioner::StartPlan;
 use crate::simulation::{HINT, guest};
-use crate::system::SystemSpec;
+use crate::system::System;
 
 /// The environment variable that has the effect of `--cluster lab`.
 const REQUIRE_LAB: &str = "ORDEAL_REQUIRE_LAB";
@@ -35,7 +36,7 @@ pub(crate) enum LabNetwork {
 ///
 /// # Errors
 /// If this machine does not support the lab. The message says how to enable it.
-pub fn enter() -> Result<Seat> {
+pub fn enter() -> Result<LabHandle> {
     lab::enter().with_context(refusal)
 }
 
@@ -45,8 +46,8 @@ fn refusal() -> String {
 
 impl LabNetwork {
     /// The network that the flags demand. If they demand none, a fit system uses loopback where the lab is unavailable.
-    pub(crate) fn choose(isolation: Option<Isolation>, net: Net, system: &SystemSpec) -> Self {
-        let startup = &system.deployment.startup;
+    pub(crate) fn choose(isolation: Option<Isolation>, net: Net, system: &System) -> Self {
+        let startup = &system.node;
         let needs_lab = net != Net::Auto
             || system.defaults.is_simulated
             || guest::is_inside()
@@ -61,7 +62,7 @@ impl LabNetwork {
     }
 
     /// Like [`Self::choose`], but refuses what cannot run on loopback.
-    pub(crate) fn checked(isolation: Option<Isolation>, net: Net, system: &SystemSpec) -> Result<Self> {
+    pub(crate) fn checked(isolation: Option<Isolation>, net: Net, system: &System) -> Result<Self> {
         let network = Self::choose(isolation, net, system);
         if network == Self::Loopback {
             if net != Net::Auto || system.defaults.is_simulated {
@@ -80,7 +81,7 @@ impl LabNetwork {
     }
 
     /// Like [`enter`], for this network.
-    pub(crate) fn enter(self, system: &SystemSpec) -> Result<Seat> {
+    pub(crate) fn enter(self, system: &System) -> Result<LabHandle> {
         match self {
             Self::Loopback => Ok(enter_without_namespaces()?),
             Self::Namespaces(_) => lab::enter()
@@ -105,8 +106,8 @@ pub(super) fn routing(plan: &StartPlan<'_>) -> Routing {
 }
 
 /// Adds the second remedy to an error that says how to enable the lab.
-pub(super) fn with_loopback_advice(error: &str, system: &SystemSpec) -> anyhow::Error {
-    let how = match system.deployment.startup.loopback {
+pub(super) fn with_loopback_advice(error: &str, system: &System) -> anyhow::Error {
+    let how = match system.node.loopback {
         true => "use --cluster loopback in a new run",
         false => {
             "set `loopback = true` in [node], if the nodes listen only on {address} (see docs/clusters.md)"

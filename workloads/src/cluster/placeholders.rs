@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
 use nemesis::NodeId;
-use nemesis::lab::address_of;
+use nemesis::backend::lab::address_of;
 
-use crate::system::{Bindings, SystemSpec};
+use crate::system::{Bindings, System};
 
 /// Who uses an address. On loopback, a node listens on one address, and the others reach it through proxies.
 #[derive(Clone, Copy)]
@@ -18,8 +18,8 @@ pub(super) enum Viewer {
 }
 
 /// The address at which `viewer` reaches a declared `port` of the node at `place`.
-pub(super) fn socket(system: &SystemSpec, viewer: Viewer, place: usize, port: u16) -> SocketAddr {
-    let startup = &system.deployment.startup;
+pub(super) fn socket(system: &System, viewer: Viewer, place: usize, port: u16) -> SocketAddr {
+    let startup = &system.node;
     match (&startup.addresses, viewer) {
         (Some(addresses), Viewer::Node(viewer)) => addresses.seen_by(viewer, place, port).into(),
         (Some(addresses), Viewer::Client) => addresses.public(place, port).into(),
@@ -28,13 +28,13 @@ pub(super) fn socket(system: &SystemSpec, viewer: Viewer, place: usize, port: u1
     }
 }
 
-fn address(system: &SystemSpec, viewer: Viewer, place: usize) -> String {
+fn address(system: &System, viewer: Viewer, place: usize) -> String {
     socket(system, viewer, place, 0).ip().to_string()
 }
 
 /// The address to which requests for a node are sent: its client port, or the port of its first role if it serves no
 /// clients.
-pub(super) fn endpoint(system: &SystemSpec, place: usize) -> SocketAddr {
+pub(super) fn endpoint(system: &System, place: usize) -> SocketAddr {
     let deployment = &system.deployment;
     let of_role = deployment.roles_at(place).find_map(|role| role.port);
     let port = of_role.filter(|_| !deployment.serves_clients(place));
@@ -47,8 +47,8 @@ pub(super) fn endpoint(system: &SystemSpec, place: usize) -> SocketAddr {
 }
 
 /// The placeholders for the ports of the node at `place`, with `prefix` before each name. The client port comes first.
-fn ports(system: &SystemSpec, viewer: Viewer, place: usize, prefix: &str) -> Vec<(String, u16)> {
-    let declared = system.deployment.startup.ports_at(system.node.port, place);
+fn ports(system: &System, viewer: Viewer, place: usize, prefix: &str) -> Vec<(String, u16)> {
+    let declared = system.node.ports_at(place);
     let seen = |(name, port)| {
         (
             format!("{prefix}{name}"),
@@ -60,17 +60,12 @@ fn ports(system: &SystemSpec, viewer: Viewer, place: usize, prefix: &str) -> Vec
 
 /// Adds the system file's `params` to `defaults`. A param overrides a default of the same name, so that a file that
 /// defines that name itself keeps its own value.
-fn with_params<'a>(system: &'a SystemSpec, defaults: Bindings<'a>) -> Bindings<'a> {
+fn with_params<'a>(system: &'a System, defaults: Bindings<'a>) -> Bindings<'a> {
     (system.params.iter()).fold(defaults, |bound, (name, text)| bound.text(name, text))
 }
 
 /// Adds the placeholders that identify the node at `place`: its name, address, index and ports.
-fn with_member<'a>(
-    system: &'a SystemSpec,
-    bound: Bindings<'a>,
-    viewer: Viewer,
-    place: usize,
-) -> Bindings<'a> {
+fn with_member<'a>(system: &'a System, bound: Bindings<'a>, viewer: Viewer, place: usize) -> Bindings<'a> {
     let advertised = ports(system, Viewer::Client, place, "advertise.");
     let ports = ports(system, viewer, place, "").into_iter().chain(advertised);
     let bound = bound.text("advertise", address(system, Viewer::Client, place));
@@ -83,7 +78,7 @@ fn with_member<'a>(
 
 /// Binds `{first}` to the address of the node at `place`, and placeholders such as `{first.port}` to its ports.
 pub(super) fn with_first<'a>(
-    system: &SystemSpec,
+    system: &System,
     bound: Bindings<'a>,
     viewer: Viewer,
     place: usize,
@@ -95,7 +90,7 @@ pub(super) fn with_first<'a>(
 }
 
 /// The placeholders of the node at `place` in a cluster of `nodes` nodes, except for those that are paths.
-pub(super) fn of_node(system: &SystemSpec, nodes: usize, viewer: Viewer, place: usize) -> Bindings<'_> {
+pub(super) fn of_node(system: &System, nodes: usize, viewer: Viewer, place: usize) -> Bindings<'_> {
     let node = &system.node;
     let of_member = |place| with_member(system, Bindings::new(), viewer, place);
     let fill = |place| Some(node.member.as_ref()?.fill(&of_member(place)));
@@ -113,7 +108,7 @@ pub(super) fn of_node(system: &SystemSpec, nodes: usize, viewer: Viewer, place: 
 
 /// Adds the placeholders that name the nodes of each role, such as `{master.members}`.
 pub(super) fn with_roles<'a>(
-    system: &SystemSpec,
+    system: &System,
     mut bound: Bindings<'a>,
     nodes: usize,
     viewer: Viewer,

@@ -12,7 +12,7 @@ use super::placeholders::{Viewer, with_roles};
 use crate::client::KeySpace;
 use crate::client::program::{Launch, Programs};
 use crate::record::folder::RunDir;
-use crate::system::{Bindings, Member, SystemSpec, client_files};
+use crate::system::{Bindings, Member, System, client_files};
 
 /// The log of all client programs, in the run's folder.
 const LOG: &str = "clients.log";
@@ -23,7 +23,7 @@ const OPEN_FILES: u64 = 1 << 16;
 
 /// Prepares the client programs of `system` without starting them. `None` if its driver is not `program`.
 pub(super) fn prepare(
-    system: &SystemSpec,
+    system: &System,
     members: &[Member],
     dir: &RunDir,
     keys: Option<&KeySpace>,
@@ -50,7 +50,7 @@ pub(super) fn prepare(
 }
 
 /// How the client program of `system` is started for each of `members`.
-pub(super) fn launches(system: &SystemSpec, members: &[Member], dir: &RunDir) -> Result<Vec<Launch>> {
+pub(super) fn launches(system: &System, members: &[Member], dir: &RunDir) -> Result<Vec<Launch>> {
     let client = system
         .client
         .as_ref()
@@ -92,7 +92,7 @@ pub(super) fn launches(system: &SystemSpec, members: &[Member], dir: &RunDir) ->
 }
 
 /// Writes the Python helper and a built-in system's programs. Returns the folder that `{here}` stands for.
-pub(crate) fn programs_folder(system: &SystemSpec, dir: &RunDir) -> Result<PathBuf> {
+pub(crate) fn programs_folder(system: &System, dir: &RunDir) -> Result<PathBuf> {
     let folder = dir.join(FILES);
     // A node may be reading one of them.
     let is_missing =

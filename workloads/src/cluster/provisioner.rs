@@ -10,12 +10,12 @@ use super::{Cluster, Member};
 use crate::client::maelstrom::network::Network;
 use crate::client::{Client, KeySpace, Moves};
 use crate::record::folder::RunDir;
-use crate::system::{System, SystemSpec};
+use crate::system::System;
 
 /// What every kind of cluster needs in order to start.
 #[derive(Clone, Copy)]
 pub(crate) struct StartPlan<'a> {
-    pub(crate) system: &'a SystemSpec,
+    pub(crate) system: &'a System,
     /// The number of nodes, for a provisioner that can choose it.
     pub(crate) nodes: usize,
     /// The run's folder.
@@ -43,7 +43,7 @@ pub(crate) trait Provisioner {
     fn fingerprint(&self) -> String;
 
     /// Prepares this process. Called once, before `start` and before any thread is started.
-    fn enter(&mut self, _system: &SystemSpec) -> Result<()> {
+    fn enter(&mut self, _system: &System) -> Result<()> {
         Ok(())
     }
 
@@ -96,7 +96,7 @@ pub(super) trait Provisioned: Send + Sync {
     }
 
     /// The lab that the nodes run in.
-    fn lab(&self) -> Option<nemesis::lab::Lab> {
+    fn lab(&self) -> Option<nemesis::backend::lab::Lab> {
         None
     }
 

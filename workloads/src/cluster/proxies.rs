@@ -8,14 +8,14 @@ use nemesis::{FaultKind, FaultSpec};
 
 use super::{Cluster, Member, programs};
 use crate::record::folder::RunDir;
-use crate::system::SystemSpec;
+use crate::system::System;
 
 impl Cluster {
     /// Starts a proxy in front of each node that serves clients, if one of `faults` needs that.
     pub(crate) fn proxy_clients(
         &mut self,
         faults: &[FaultSpec],
-        system: &SystemSpec,
+        system: &System,
         dir: &RunDir,
     ) -> Result<()> {
         if !faults
@@ -34,9 +34,9 @@ impl Cluster {
             return Ok(());
         };
         let paused = programs.clone();
-        nemesis::internal::pause_clients_with(&mut self.nemesis.lock(), move |nodes| {
-            paused.pause_clients_of(nodes)
-        });
+        self.nemesis
+            .lock()
+            .pause_clients_with(move |nodes| paused.pause_clients_of(nodes));
         let mut system = system.clone();
         system.tls = self.tls.clone();
         let proxied = |member: &Member| Member {

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Cluster, Member, READY_EVERY};
 use crate::client::Client;
-use crate::system::{Operation, StateProbe, System, SystemSpec};
+use crate::system::{Operation, StateProbe, System};
 
 /// The longest state that is kept as it is, in bytes. A longer one is replaced by its digest.
 const LONGEST_STATE: usize = 64;
@@ -40,12 +40,12 @@ impl Cluster {
     }
 
     /// The request of `[replica]`. It may read all data, so it is not sent to a cluster that others use.
-    pub(crate) fn replica_request<'a>(&self, system: &'a SystemSpec) -> Option<&'a Operation> {
+    pub(crate) fn replica_request<'a>(&self, system: &'a System) -> Option<&'a Operation> {
         system.replica.as_ref().filter(|_| !self.outlives_run())
     }
 
     /// How many replicas [`Self::compare_replicas`] asks.
-    pub(crate) fn compared_replicas(&self, system: &SystemSpec) -> usize {
+    pub(crate) fn compared_replicas(&self, system: &System) -> usize {
         match self.replica_request(system) {
             Some(_) => self.serving().len(),
             None => system.state.as_ref().map_or(0, |_| self.members.len()),
@@ -55,7 +55,7 @@ impl Cluster {
     /// Like [`Self::replica_states`], through `[replica]` if the file has that.
     pub(crate) async fn compare_replicas(
         &self,
-        system: &SystemSpec,
+        system: &System,
         client: &Client,
         limit: Duration,
     ) -> Vec<ReplicaState> {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use nemesis::backend::lab::{Lab, LabHandle, LabOptions, NodeSpec};
 use nemesis::disk::{Image, Trace};
-use nemesis::lab::internal::start_as_restarted;
-use nemesis::lab::{Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
 use nemesis::{Backend, NodeId, NodeState};
 use nix::mount::{MntFlags, umount2};
 
@@ -20,7 +19,7 @@ use crate::client::Client;
 use crate::client::embedded::{FORKS, python_script};
 use crate::client::grpc::Grpc;
 use crate::client::program::Programs;
-use crate::system::{SystemSpec, embedded};
+use crate::system::{System, embedded};
 
 /// The log of a node, in its directory.
 const LOG: &str = "node.log";
@@ -38,7 +37,7 @@ pub(crate) enum Boot {
 /// What the nodes run, and how one thread reaches them.
 pub(crate) struct Restartable {
     /// What the nodes will run in the next lab.
-    pub(crate) specs: Vec<(NodeSpec, NodeExtras)>,
+    pub(crate) specs: Vec<NodeSpec>,
     /// The nodes that serve clients.
     pub(crate) members: Vec<Member>,
     pub(crate) client: Client,
@@ -59,10 +58,10 @@ impl Restartable {
         let mut specs = (0..nodes)
             .map(|place| spec(plan, deployment, place))
             .collect::<Result<Vec<_>>>()?;
-        specs.iter_mut().for_each(|(spec, _)| spec.forward.clear());
+        specs.iter_mut().for_each(|spec| spec.forward.clear());
         if system.is_embedded() {
             // Regular maintenance by the host would keep the store from ever starting its own.
-            let (args, mut is_the_hosts) = (&mut specs[0].0.args, true);
+            let (args, mut is_the_hosts) = (&mut specs[0].main().args, true);
             args.retain(|word| {
                 is_the_hosts &= word != "--";
                 !(is_the_hosts && word == "--maintain")
@@ -113,8 +112,8 @@ impl Restartable {
 
     /// Starts the deferred nodes of a new cluster, each once the node before it is ready and there is a leader. A node
     /// that never becomes ready is left for the caller to report.
-    pub(crate) async fn start_in_turn(&self, system: &SystemSpec) -> Result<()> {
-        if !system.deployment.startup.in_turn {
+    pub(crate) async fn start_in_turn(&self, system: &System) -> Result<()> {
+        if !system.node.in_turn() {
             return Ok(());
         }
         let lab = self.lab()?;
@@ -144,17 +143,17 @@ impl Restartable {
 
     fn start_lab(&mut self, handle: LabHandle, boot: Boot, record_limit: Option<u64>) -> Result<()> {
         let mut specs = self.specs.clone();
-        for (_, extras) in &mut specs {
-            extras.record_limit = record_limit;
+        for spec in &mut specs {
+            spec.disk.record_limit = record_limit;
             if boot != Boot::First {
-                start_as_restarted(extras);
+                spec.start_as_restarted();
             }
         }
         let options = LabOptions {
             simulated_disks: record_limit.is_some(),
             ..LabOptions::default()
         };
-        self.lab = Some(Lab::start_with(handle, &options, specs)?);
+        self.lab = Some(Lab::start(handle, &options, specs)?);
         Ok(())
     }
 
@@ -185,7 +184,7 @@ impl Restartable {
 
     /// Makes [`Self::start_on`] keep each node's file `name` as it is now, unless `before_start` may have edited it.
     pub(crate) fn pin(&mut self, name: impl AsRef<Path>) -> Result<()> {
-        for (spec, _) in self.specs.iter().filter(|(_, extras)| extras.prepare.is_empty()) {
+        for spec in self.specs.iter().filter(|spec| spec.commands.prepare.is_empty()) {
             let path = spec.dir.join(&name);
             self.pinned.push((path.clone(), std::fs::read(path)?));
         }
@@ -207,7 +206,7 @@ impl Restartable {
 
     /// Whether the store is embedded in a program that a fork server can run.
     pub(crate) fn can_fork(&self) -> bool {
-        let args = &self.specs[0].0.args;
+        let args = &self.specs[0].commands.versions[0][0].args;
         let program = args
             .iter()
             .position(|word| word == "--")
@@ -218,7 +217,7 @@ impl Restartable {
     /// Replaces the nodes' data. No process may have it open.
     pub(crate) fn replace_data(&self, data: &[Image]) -> Result<()> {
         let mut each = self.specs.iter().zip(data);
-        each.try_for_each(|((spec, _), data)| data.save(&spec.data))
+        each.try_for_each(|(spec, data)| data.save(&spec.data))
             .context("cannot write a state of the disk to memory")
     }
 
@@ -239,8 +238,8 @@ impl Restartable {
         let handle = handle.transpose().context("cannot create namespaces")?;
         self.specs
             .iter_mut()
-            .for_each(|(_, extras)| extras.prepare.clear());
-        for ((spec, _), dir) in self.specs.iter().zip(dirs) {
+            .for_each(|spec| spec.commands.prepare.clear());
+        for (spec, dir) in self.specs.iter().zip(dirs) {
             dir.save(&spec.dir)?;
             // A saved link must not redirect what is written or emptied next.
             let own = [spec.data.clone(), spec.log.clone(), spec.dir.join(FORKS)];
@@ -321,7 +320,7 @@ impl Restartable {
     }
 
     fn dirs(&self) -> Vec<PathBuf> {
-        self.specs.iter().map(|(spec, _)| spec.dir.clone()).collect()
+        self.specs.iter().map(|spec| spec.dir.clone()).collect()
     }
 }
 

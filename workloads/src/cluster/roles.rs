@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use nemesis::NodeId;
-use nemesis::internal::{RESTART_LINE, RestartPolicy};
+use nemesis::os::node_log::RESTART_LINE;
+use nemesis::{NodeId, RestartPolicy};
 use parking_lot::Mutex;
 use regex_lite::Regex;
 use tokio::net::TcpStream;
@@ -42,7 +42,7 @@ pub(super) struct Roles {
     /// Where the system file tells each node to listen.
     pub(super) sockets: BTreeMap<NodeId, Vec<SocketAddr>>,
     /// How the nodes reach each other, if they share the machine's network.
-    pub(super) loopback: Option<nemesis::lab::internal::Routing>,
+    pub(super) loopback: Option<nemesis::backend::lab::Routing>,
 }
 
 /// A condition for a node to be ready.

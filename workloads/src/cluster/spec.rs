@@ -11,7 +11,7 @@ use super::kubernetes::Kubernetes;
 use super::lab::LabProvisioner;
 use super::network::{LabNetwork, needs_namespaces};
 use super::provisioner::Provisioner;
-use crate::system::{Dependency, SystemSpec};
+use crate::system::{Dependency, System};
 
 /// Where the nodes of a run come from.
 pub(crate) enum ClusterSpec {
@@ -39,7 +39,7 @@ impl ClusterSpec {
     }
 
     /// What the nodes depend on, in a cluster of `nodes` nodes.
-    pub(crate) fn dependencies(&self, system: &SystemSpec, nodes: usize) -> Vec<Dependency> {
+    pub(crate) fn dependencies(&self, system: &System, nodes: usize) -> Vec<Dependency> {
         match self {
             Self::Lab(_) => system.deployment.dependencies(nodes),
             Self::Compose(project) => project.dependencies(),
@@ -69,8 +69,8 @@ impl ClusterSpec {
     }
 
     /// Whether a member can return as the system file describes. Only the lab can start a node with other params.
-    pub(crate) fn can_rejoin(&self, system: &SystemSpec) -> bool {
-        let rejoin = system.deployment.rejoin.as_ref();
+    pub(crate) fn can_rejoin(&self, system: &System) -> bool {
+        let rejoin = system.node.rejoin.as_ref();
         matches!(self, Self::Lab(_)) || rejoin.is_none_or(|it| it.params.is_empty())
     }
 
@@ -85,7 +85,7 @@ impl ClusterSpec {
     }
 
     /// Finds or builds what the nodes run.
-    pub(crate) fn provisioner(self, system: &SystemSpec, bug: Option<&str>) -> Result<Box<dyn Provisioner>> {
+    pub(crate) fn provisioner(self, system: &System, bug: Option<&str>) -> Result<Box<dyn Provisioner>> {
         // Report a missing client program before anything starts. The launcher of a Kubernetes run skips this check,
         // because the program has to be in the runner's image, not on this machine.
         let is_remote = matches!(&self, Self::Kubernetes(pods) if pods.selection().is_some());

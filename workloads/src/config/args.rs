@@ -6,10 +6,16 @@ use std::time::Duration;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use nemesis::Span;
+use nemesis::fault::FilePattern;
 
+use super::jobs::JobOptions;
+use super::placement::Placement;
+use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice};
+use crate::record::traffic::Keep;
+use crate::simulation::Branch;
 use crate::system::planted_bugs::Bug;
-use crate::system::{WEEK, is_workload_name};
+use crate::system::{DurationRange, WEEK, is_workload_name};
 use crate::workload::{AnyWorkload, Phase, Reserved, Weighed, Workload};
 
 // The headings of `--help`. They are printed in the order of their first flags, after the common flags, which have none.
@@ -17,6 +23,7 @@ pub(super) const FAULTS: &str = "Faults";
 pub(super) const LOAD: &str = "Load";
 pub(super) const CLUSTER: &str = "Cluster";
 pub(super) const CHECKING: &str = "Checking and results";
+const SIMULATION: &str = "Simulation";
 
 /// Where a cluster runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -54,7 +61,7 @@ pub struct RunArgs {
     /// Operations that the clients perform: a built-in workload (see `list`), or one of the system file. Default: that of
     /// the file, or else mix, or a simpler one if the system lacks its operations
     #[arg(long, default_value = "mix", hide_default_value = true, value_parser = workload, value_name = "NAME")]
-    pub workload: &'static Workload,
+    pub workload: AnyWorkload,
     /// Comma-separated faults, or `none`. Default: the standard set (see `list`)
     #[arg(long, value_delimiter = ',', value_name = "FAULT,...")]
     pub nemesis: Vec<String>,
@@ -121,8 +128,8 @@ pub struct RunArgs {
     #[arg(long, value_parser = cluster_kind(), default_value = "lab", help_heading = CLUSTER)]
     pub cluster: ClusterKind,
     /// The lab's network: switch (in user space), iptables (a kernel bridge) or auto
-    #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET", help_heading = CLUSTER)]
-    pub net: nemesis::lab::Net,
+    #[arg(long, default_value_t = nemesis::backend::lab::Net::Auto, value_name = "NET", help_heading = CLUSTER)]
+    pub net: nemesis::backend::lab::Net,
     /// Run kvnode with this planted bug (see `list`); the run should be invalid
     #[arg(long, value_parser = Bug::typed, value_name = "NAME", help_heading = CLUSTER)]
     pub bug: Option<&'static Bug>,
@@ -136,6 +143,105 @@ pub struct RunArgs {
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR", help_heading = CHECKING)]
     pub store: PathBuf,
+
+    /// Consistency model to check: linearizable, sequential, durable, causal, a session guarantee such as
+    /// read-your-writes, eventual (replicas agree within 30s, or as in eventual:10s), or for transactions one of Elle's models, such as
+    /// snapshot-isolation, or for a broker its promise, such as at-least-once,ordered. Default: the system file's, or linearizable
+    #[arg(long, value_name = "NAME", help_heading = CHECKING)]
+    pub consistency: Option<String>,
+    /// Duration of each fault, such as 20s. With a range such as 1s..60s, a fault lasts at least 1s and waits up to 60s
+    /// for a failover. Default: short faults that wait up to 30s
+    #[arg(long, value_name = "TIME[..TIME]", help_heading = FAULTS)]
+    pub fault_duration: Option<DurationRange>,
+    /// Time that the system serves requests between faults, such as 5s. With a range such as 5s..3m, errors that persist
+    /// 3m after a fault are reported as a failure to recover. Default: measured
+    #[arg(long, value_name = "TIME[..TIME]", help_heading = FAULTS)]
+    pub recovery: Option<DurationRange>,
+    /// Without --time-limit, the longest that the load may last while faults are still due. Default: 5m
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = FAULTS)]
+    pub extend_to: Option<Duration>,
+    /// In each gap of at least this length between the faults of --plan, wait until the system serves, and read the keys
+    /// written since the last such gap through every node
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = CHECKING)]
+    pub(crate) check_gap: Option<Duration>,
+    /// Send only reads for this long after the nodes have recovered from a fault, because the next write may repair what
+    /// the fault has broken
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = FAULTS)]
+    pub(crate) quiet_period: Option<Duration>,
+    /// Trace the functions whose name or source file contains this, such as a package or a crate, so that they can be held.
+    /// Default: `functions` of the system file, if a function is to be held
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "PATTERN", help_heading = FAULTS)]
+    pub(crate) functions: Option<String>,
+    /// Accept the bug with this signature: it is reported, but only other findings fail the command. Repeatable
+    #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON", help_heading = CHECKING)]
+    pub(crate) known_bug: Vec<KnownBug>,
+    /// Repeat the requests and faults in this file, which a finding of the exercise workload has in its folder
+    #[arg(long, value_name = "FILE", help_heading = LOAD)]
+    pub(crate) script: Option<PathBuf>,
+    /// Start no control run after a known bug. Experiments use it, since they look for one finding only
+    #[arg(long, hide = true)]
+    pub(crate) no_control: bool,
+    /// Let the files that match this pattern survive every power failure, to test whether a bug needs their loss
+    #[arg(long, value_name = "GLOB", help_heading = FAULTS)]
+    pub(crate) spare: Option<FilePattern>,
+    /// Delete the nodes' data directories after a valid run; their logs are kept
+    #[arg(long, help_heading = CHECKING)]
+    pub discard_data: bool,
+    /// Keep the traffic between nodes, and its diagram, for all runs or for none. Default: for runs that are not valid
+    #[arg(long, value_name = "RUNS", help_heading = CHECKING)]
+    pub(crate) capture: Option<Keep>,
+    /// Show what became of a lost or missed write on each node's disk. Uses long values and the simulated disk. A hunt
+    /// does this by default
+    #[arg(long, help_heading = CHECKING)]
+    pub(crate) trace_writes: bool,
+    /// End the wait for background work as soon as the system is idle; for experiments
+    #[arg(long, hide = true)]
+    pub(crate) short_wait: bool,
+    /// Send operations in random bursts of up to N, in place of --arrivals. Default: 1, for none; with --simulate and
+    /// without --arrivals, at most the number of clients
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4096), value_name = "N", help_heading = LOAD)]
+    pub(crate) bursts: Option<u32>,
+    /// Give a param one of its values in `[vary]`, or add BYTES to each value with `value_size=BYTES`. Repeatable
+    #[arg(long, value_delimiter = ';', value_parser = param, value_name = "NAME=VALUE", help_heading = LOAD)]
+    pub(crate) param: Vec<(String, String)>,
+    /// Run in a guest kernel with simulated time, so that the seed repeats the run exactly. Needs no privileges
+    #[arg(long, help_heading = SIMULATION)]
+    pub(crate) simulate: bool,
+    /// Vary the guest's timing and randomness, but not the operations and the faults. Default: 0
+    #[arg(long, requires = "simulate", value_name = "N", help_heading = SIMULATION)]
+    pub(crate) timing_seed: Option<u64>,
+    /// Usual time of a sync, and of a packet between nodes; the seed varies each. 0s for none. Default: 1ms
+    #[arg(long, requires = "simulate", value_parser = latency, value_name = "TIME", help_heading = SIMULATION)]
+    pub(crate) guest_latency: Option<Duration>,
+    /// The guest's memory, which also holds the nodes' data. Default: 3072
+    #[arg(long, requires = "simulate", value_parser = clap::value_parser!(u32).range(64..=1 << 18), value_name = "MB", help_heading = SIMULATION)]
+    pub(crate) guest_memory: Option<u32>,
+    /// Real time after which a guest without progress counts as hung. Default: 2m
+    #[arg(long, requires = "simulate", value_parser = duration, value_name = "TIME", help_heading = SIMULATION)]
+    pub(crate) guest_timeout: Option<Duration>,
+    #[arg(long, requires = "simulate", hide = true)]
+    pub(crate) branch: Option<Branch>,
+    /// The user's own cluster, if the run uses one.
+    #[command(flatten)]
+    pub placement: Placement,
+    /// Whether `--time-limit` was omitted, so that the load may outlast its usual length.
+    #[arg(skip)]
+    pub open_ended: bool,
+    /// Whether `--nodes` was omitted, so that the system file decides.
+    #[arg(skip)]
+    pub(crate) picks_nodes: bool,
+    /// Whether `--workload`, `--rate` and `--concurrency` were omitted, so that `[load]` of the system file decides.
+    #[arg(skip)]
+    pub(crate) picks_load: [bool; 3],
+    /// Whether one of [`SHAPING_FLAGS`](super::SHAPING_FLAGS) was given, so that no other workload may replace the usual one.
+    #[arg(skip)]
+    pub(crate) shapes_workload: bool,
+    /// Whether `--arrivals` was omitted.
+    #[arg(skip)]
+    pub(crate) picks_arrivals: bool,
+    /// The flags of `--on kubernetes`, if a campaign was given them.
+    #[arg(skip)]
+    pub(crate) jobs: Option<JobOptions>,
 }
 
 /// The latest run in the results directory: that of `ORDEAL_STORE`, or the default.
@@ -145,9 +251,10 @@ pub(crate) fn latest() -> PathBuf {
 }
 
 /// A built-in workload, or one that the system file must define.
-pub(crate) fn workload(name: &str) -> Result<&'static Workload, String> {
-    let own = || is_workload_name(name).then(|| AnyWorkload::own(name).released());
-    (Workload::named(name).or_else(own)).ok_or_else(|| "unknown workload; see `workloads list`".to_owned())
+pub(crate) fn workload(name: &str) -> Result<AnyWorkload, String> {
+    let own = || is_workload_name(name).then(|| AnyWorkload::own(name));
+    (Workload::named(name).map(AnyWorkload::BuiltIn).or_else(own))
+        .ok_or_else(|| "unknown workload; see `workloads list`".to_owned())
 }
 
 /// A [`Span`] above zero and of at most a week.
@@ -162,5 +269,18 @@ pub(crate) fn positive(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(rate) if rate.is_finite() && rate > 0.0 && rate <= 1e6 => Ok(rate),
         _ => Err("it must be a number above 0, at most 1000000".to_owned()),
+    }
+}
+
+fn param(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// The kernel counts twenty times a latency in 32 bits of microseconds.
+fn latency(text: &str) -> Result<Duration, String> {
+    match text.parse::<Span>().map_err(|error| error.to_string())? {
+        Span(latency) if latency <= Duration::from_secs(120) => Ok(latency),
+        _ => Err("it must be at most 2m".to_owned()),
     }
 }

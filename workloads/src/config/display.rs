@@ -8,8 +8,8 @@ use serde::Serialize;
 use super::{Settings, joined};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::simulation::Simulation;
-use crate::system::quoted;
 use crate::system::vary::assignments;
+use nemesis::os::shell::quoted;
 
 /// The default of `--check-limit`; must match the command line's.
 const CHECK_LIMIT: Duration = Duration::from_secs(60);
@@ -102,7 +102,7 @@ impl Settings {
             (
                 "cluster",
                 match self.net {
-                    nemesis::lab::Net::Auto => format!("{} nodes, {cluster}", self.nodes),
+                    nemesis::backend::lab::Net::Auto => format!("{} nodes, {cluster}", self.nodes),
                     net => format!("{} nodes, {cluster}, network {net}", self.nodes),
                 },
             ),
@@ -150,7 +150,7 @@ impl Settings {
         }
     }
 
-    /// The flags of `RunOptions` that have a value, by name.
+    /// The optional flags that have a value, by name.
     pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
             (
@@ -242,7 +242,7 @@ impl Settings {
         if !self.families.is_empty() && self.plan.is_none() {
             option("at-once", self.at_once.to_string());
         }
-        if self.net != nemesis::lab::Net::Auto {
+        if self.net != nemesis::backend::lab::Net::Auto {
             option("net", self.net.to_string());
         }
         if self.check_limit != CHECK_LIMIT {

@@ -5,14 +5,14 @@ use nemesis::fault::MembershipChange;
 use nemesis::{FaultKind, FaultSpec, Target};
 
 use crate::exercise::Script;
-use crate::system::{CustomKind, Durability, SystemSpec};
+use crate::system::{CustomKind, Durability, System};
 use crate::workload::AnyWorkload;
 
 /// The most sequences that are sent at once.
 const MOST_CLIENTS: usize = 8;
 
 /// The names of its default faults.
-pub(super) fn usual_faults(system: &SystemSpec, nodes: usize, is_lab: bool) -> Vec<&str> {
+pub(super) fn usual_faults(system: &System, nodes: usize, is_lab: bool) -> Vec<&str> {
     let is_kept = system.uses_disk() || !is_lab;
     let mut names = Vec::new();
     if let Some(listed) = system.exercise.as_ref().and_then(|it| it.faults.as_ref()) {

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use nemesis::doctor::find_faketime;
+use nemesis::backend::doctor::find_faketime;
+use nemesis::backend::lab::{MAX_NODES, can_be_fooled};
 use nemesis::fault::Trigger;
-use nemesis::grudge::Direction;
-use nemesis::lab::{MAX_NODES, can_be_fooled};
-use nemesis::plan::{FAULT_NAMES, FaultPlan, LATER_FAULT_NAMES, Preset, specs_named, triggered_names};
-use nemesis::target::Target;
+use nemesis::fault::grudge::Direction;
+use nemesis::fault::target::Target;
+use nemesis::plan::{FAULT_NAMES, FaultPlan, OVERRIDABLE_FAULT_NAMES, Preset, specs_named, triggered_names};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
 use super::hold::Hold;
@@ -20,9 +20,7 @@ use super::{ClusterKind, RunArgs, Settings};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
-use crate::system::{
-    Bindings, Dependency, DriverKind, Durability, System, SystemSpec, aimed_at_each, nearest,
-};
+use crate::system::{Bindings, Dependency, DriverKind, Durability, System, aimed_at_each, nearest};
 use crate::workload::AnyWorkload;
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
@@ -118,7 +116,7 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, F
 pub(super) fn usual(
     workload: AnyWorkload,
     args: &RunArgs,
-    system: &SystemSpec,
+    system: &System,
     spec: &ClusterSpec,
 ) -> (Vec<String>, Vec<LeftOut>) {
     standard_set(workload, args.cluster, args.nodes.into(), system, spec)
@@ -153,7 +151,7 @@ fn standard_set(
     workload: AnyWorkload,
     cluster: ClusterKind,
     nodes: usize,
-    system: &SystemSpec,
+    system: &System,
     spec: &ClusterSpec,
 ) -> (Vec<String>, Vec<LeftOut>) {
     let leaderless = !can_find_leader(system);
@@ -181,7 +179,7 @@ fn standard_set(
         let kinds = kinds.filter(|kind| !is_outside_scope(system, &format!("{kind}-one")));
         added.extend(kinds.map(|kind| format!("{kind}-{}", dependency.name)));
     }
-    let has_upgrades = matches!(spec, ClusterSpec::Lab(_)) && !system.deployment.upgrades.is_empty();
+    let has_upgrades = matches!(spec, ClusterSpec::Lab(_)) && !system.node.upgrades.is_empty();
     added.extend(has_upgrades.then(|| "upgrade".to_owned()));
     for name in &added {
         if !names.contains(&name.as_str()) {
@@ -243,7 +241,7 @@ fn standard_set(
 }
 
 /// Why the nodes cannot lose power, if they cannot.
-fn no_power_failure(system: &SystemSpec, cluster: ClusterKind) -> Option<String> {
+fn no_power_failure(system: &System, cluster: ClusterKind) -> Option<String> {
     let why = if system.driver == DriverKind::StdinJson {
         "stdin-json nodes have no simulated disk"
     } else if cluster == ClusterKind::Docker {
@@ -261,12 +259,12 @@ fn no_power_failure(system: &SystemSpec, cluster: ClusterKind) -> Option<String>
 }
 
 /// Whether a run in the lab with the default faults uses the simulated disk.
-pub(crate) fn simulates_disk(system: &SystemSpec) -> bool {
+pub(crate) fn simulates_disk(system: &System) -> bool {
     no_power_failure(system, ClusterKind::Lab).is_none() && !is_outside_scope(system, "power-failure")
 }
 
 /// Whether `except` of `[scope]` rules out a fault that has this name.
-fn is_outside_scope(system: &SystemSpec, name: &str) -> bool {
+fn is_outside_scope(system: &System, name: &str) -> bool {
     let excluded = all_named(system, &system.scope.except);
     system.scope.except.iter().any(|excepted| excepted == name)
         || all_named(system, &[name])
@@ -275,12 +273,12 @@ fn is_outside_scope(system: &SystemSpec, name: &str) -> bool {
 }
 
 /// Whether `except` of `[scope]` leaves `fault` among those that the system promises to survive.
-pub(crate) fn is_in_scope(system: &SystemSpec, fault: &FaultSpec) -> bool {
+pub(crate) fn is_in_scope(system: &System, fault: &FaultSpec) -> bool {
     !is_excluded(fault, &all_named(system, &system.scope.except))
 }
 
 /// Whether the system promises to serve again by itself after `fault`.
-pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool {
+pub(crate) fn promises_recovery(system: &System, fault: &FaultSpec) -> bool {
     let unpromised = all_named(system, &system.scope.no_recovery);
     // The kill of one named node is a case of `kill-one`.
     let general = match &fault.kind {
@@ -296,7 +294,7 @@ pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool 
         .any(|it| is_excluded(it, &unpromised))
 }
 
-fn all_named(system: &SystemSpec, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
+fn all_named(system: &System, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
     let named = |name: &str| {
         system
             .deployment
@@ -405,7 +403,7 @@ pub(crate) fn of_a_dependency(name: &str, dependencies: &[Dependency]) -> Option
 }
 
 /// Whether the file of `system` makes `name` a fault.
-pub(crate) fn is_fault_of(system: &SystemSpec, name: &str) -> bool {
+pub(crate) fn is_fault_of(system: &System, name: &str) -> bool {
     system.deployment.faults_named(name, MAX_NODES).is_some()
 }
 
@@ -414,7 +412,7 @@ pub(crate) fn is_fault_of(system: &SystemSpec, name: &str) -> bool {
 /// other names.
 pub(super) fn families(
     typed: &[String],
-    system: &SystemSpec,
+    system: &System,
     nodes: usize,
     dependencies: &[Dependency],
 ) -> Result<(Vec<Vec<FaultSpec>>, usize, Vec<LeftOut>)> {
@@ -462,7 +460,7 @@ pub(super) fn families(
             let triggered = triggered_names();
             let meant = nearest(
                 name,
-                FAULT_NAMES.iter().chain(LATER_FAULT_NAMES).copied().chain(
+                FAULT_NAMES.iter().chain(OVERRIDABLE_FAULT_NAMES).copied().chain(
                     triggered
                         .iter()
                         .chain(deployment.faults.keys())
@@ -502,7 +500,7 @@ mod tests {
 
     #[test]
     fn no_recovery_covers_the_kill_of_a_named_node() {
-        let mut system = SystemSpec::find("kvnode").expect("shipped");
+        let mut system = System::find("kvnode").expect("shipped");
         let target = Target::Named(vec!["n1".parse().expect("a node")]);
         let kill = FaultKind::Kill { target }.into();
         for (name, is_promised) in [("kill", false), ("kill-one", false), ("kill-all", true)] {
@@ -513,7 +511,7 @@ mod tests {
 
     #[test]
     fn leader_faults_are_dropped_without_a_leader_query() {
-        let knows = SystemSpec::find("kvnode").expect("shipped");
+        let knows = System::find("kvnode").expect("shipped");
         let mut silent = knows.clone();
         (silent.leader, silent.requests.leader) = (None, None);
         for typed in [names(&["partition", "pause"]), names(&["hostile"])] {

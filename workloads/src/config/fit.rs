@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 
 use crate::analysis::consistency::Consistency;
-use crate::system::SystemSpec;
+use crate::system::System;
 use crate::workload::{AnyWorkload, WRITE_ONCE, Workload};
 
 /// The workload to run: the given one, unless it is the default and cannot test this system or consistency model.
@@ -11,7 +11,7 @@ pub(super) fn fitting_workload(
     given: AnyWorkload,
     is_omitted: bool,
     consistency: Option<&str>,
-    system: &SystemSpec,
+    system: &System,
 ) -> Result<AnyWorkload> {
     let consistency = Consistency::named(consistency)?;
     let built_in = |name| Workload::named(name).expect("a built-in workload");
@@ -82,7 +82,7 @@ pub(super) fn fitting_workload(
 }
 
 /// Whether a storm should use `write-once` in place of the `usual` workload, whose writes would hide earlier losses.
-pub(crate) fn prefers_write_once(usual: &Workload, consistency: Option<&str>, system: &SystemSpec) -> bool {
+pub(crate) fn prefers_write_once(usual: &Workload, consistency: Option<&str>, system: &System) -> bool {
     usual.model == WRITE_ONCE.model
         && !system.scope.except.iter().any(|name| name == WRITE_ONCE.name)
         && Consistency::named(consistency).is_ok_and(|it| it == Consistency::Linearizable)
@@ -90,7 +90,7 @@ pub(crate) fn prefers_write_once(usual: &Workload, consistency: Option<&str>, sy
 }
 
 /// Why `system` cannot run `workload`, if it cannot.
-pub(crate) fn unsupported_by(workload: AnyWorkload, system: &SystemSpec) -> Option<String> {
+pub(crate) fn unsupported_by(workload: AnyWorkload, system: &System) -> Option<String> {
     match workload.resolved(system) { AnyWorkload::BuiltIn(workload) => missing_operation(workload, system),
 AnyWorkload::Exercise => system.exercise.is_none().then(|| format!("the exercise workload needs [exercise] in the file of system {}; see `workloads init exercise`", system.name)),
         AnyWorkload::Own(name) => (!system.workloads.contains_key(name)).then(|| {
@@ -101,7 +101,7 @@ AnyWorkload::Exercise => system.exercise.is_none().then(|| format!("the exercise
 }
 
 /// What the file of `system` lacks for a built-in workload.
-pub(super) fn missing_operation(workload: &Workload, system: &SystemSpec) -> Option<String> {
+pub(super) fn missing_operation(workload: &Workload, system: &System) -> Option<String> {
     if workload.name == "scan" {
         let has_range = |scan: &crate::system::Operation| {
             scan.names("prefix") || scan.names("to") && (scan.names("from") || scan.names("after"))

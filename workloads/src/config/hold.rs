@@ -223,7 +223,7 @@ impl Hold {
 impl Settings {
     /// The pattern of the functions that may be held.
     pub(crate) fn function_pattern(&self) -> Option<&str> {
-        (self.functions.as_deref()).or(self.system.deployment.startup.functions.as_deref())
+        (self.functions.as_deref()).or(self.system.node.functions.as_deref())
     }
 
     /// Returns the pattern of the functions to trace. `None` unless `--functions` was given or the run holds a

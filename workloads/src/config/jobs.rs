@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use nemesis::Ability;
-use nemesis::lab::Net;
+use nemesis::backend::lab::Net;
 
 use super::Settings;
 use super::args::{ClusterKind, duration};

@@ -7,7 +7,8 @@ use crate::record::traffic::Keep;
 use crate::system::is_write;
 use crate::system::vary::{VALUE_SIZE, can_pad};
 use crate::workload::{
-    AnyWorkload, Load, LoadOptions, SEARCHABLE, Timing, Values, WRITE_ONCE, reserve, weigh, with_values,
+    AnyWorkload, Load, LoadOptions, NoLoad, SEARCHABLE, Timing, Values, WRITE_ONCE, reserve, weigh,
+    with_values,
 };
 
 /// Gives the weighted choice of operations its own random stream, so that it does not affect the load's other choices.
@@ -40,7 +41,7 @@ impl Settings {
             }
             (AnyWorkload::BuiltIn(workload), _) => workload.load_for(&self.system, &options),
             // `exercise` has its own runner, which generates the requests itself, so the load returned here is empty.
-            (AnyWorkload::Exercise, _) => return Ok((self.workload.released().load)(&options)),
+            (AnyWorkload::Exercise, _) => return Ok(Box::new(NoLoad)),
             (AnyWorkload::Own(_), Some(own)) => own.load(self.seed),
             (AnyWorkload::Own(name), None) => {
                 return Err(format!("the program of [workload.{name}] was not started"));

@@ -8,9 +8,8 @@ mod fit;
 pub(crate) mod hold;
 mod jobs;
 mod load;
-mod options;
+mod omitted;
 mod placement;
-mod released;
 pub(crate) mod schedule;
 pub(crate) mod storm;
 #[cfg(test)]
@@ -31,25 +30,22 @@ use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::record::traffic::Keep;
 use crate::simulation::Simulation;
-use crate::system::{DurationRange, SystemSpec};
+use crate::system::{DurationRange, System};
 use crate::workload::{AnyWorkload, OwnWorkload, Phase, Reserved, Weighed};
 
 pub use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, positive, workload};
 pub(crate) use display::command_on;
 pub(crate) use exercise::rebuilds;
-pub(crate) use faults::fuse_error;
 pub use faults::{DEFAULT_FAULTS, is_fault};
 pub(crate) use faults::{
-    LeftOut, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
+    LeftOut, fuse_error, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
     simulates_disk,
 };
 pub(crate) use fit::{prefers_write_once, unsupported_by};
 pub(crate) use jobs::{JobOptions, Privilege, require_lab};
-pub use options::RunOptions;
-pub(crate) use options::SHAPING_FLAGS;
+pub(crate) use omitted::SHAPING_FLAGS;
 pub use placement::Placement;
-pub use released::{RunConfig, unspeakable};
 
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
 pub(crate) const LONGEST_LOAD: Duration = Duration::from_secs(300);
@@ -61,7 +57,7 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) struct Settings {
     /// The system as the user named it: a built-in name or a path.
     pub(crate) system_name: String,
-    pub(crate) system: SystemSpec,
+    pub(crate) system: System,
     pub(crate) workload: AnyWorkload,
     /// The program of the workload, if the system file defines it.
     pub(crate) own: Option<Arc<OwnWorkload>>,
@@ -90,7 +86,7 @@ pub(crate) struct Settings {
     /// The user's own cluster, if the run uses one.
     pub(crate) placement: Placement,
     /// The lab's kind of network.
-    pub(crate) net: nemesis::lab::Net,
+    pub(crate) net: nemesis::backend::lab::Net,
     pub(crate) nodes: usize,
     /// The flags of `--on kubernetes`, if a campaign was given them.
     pub(crate) jobs: Option<JobOptions>,
@@ -147,8 +143,8 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// Reads the system file and checks the flags. Draws a seed if none was given.
-    pub(crate) fn new(args: &RunArgs, options: &RunOptions) -> Result<Self> {
-        Self::for_system(SystemSpec::find(&args.system)?, args, options)
+    pub(crate) fn new(args: &RunArgs) -> Result<Self> {
+        Self::for_system(System::find(&args.system)?, args)
     }
 
     /// Whether the user has specified which operations to send, or how many. If so, the run adds no extra reads between
@@ -261,4 +257,14 @@ impl Settings {
 fn joined(words: &[impl ToString]) -> String {
     let words: Vec<String> = words.iter().map(ToString::to_string).collect();
     words.join(",")
+}
+
+#[cfg(test)]
+impl Settings {
+    /// The settings of `workloads run` with these flags.
+    pub(crate) fn typed(flags: &str) -> Result<Self> {
+        Self::new(&RunArgs::parse(
+            ["run"].into_iter().chain(flags.split_whitespace()),
+        )?)
+    }
 }

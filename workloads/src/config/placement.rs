@@ -6,18 +6,17 @@ use anyhow::{Result, bail};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches, ValueEnum};
 use nemesis::backend::kubernetes::PodFlags;
-use nemesis::lab::Net;
+use nemesis::backend::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
 
 use super::args::{CLUSTER, ClusterKind, RunArgs};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{ClusterSpec, External, Isolation, LabNetwork, Project, parse_endpoint};
-use crate::system::{DriverKind, System, SystemSpec};
+use crate::system::{DriverKind, System};
 
 /// Flags of `run`, `soak`, `matrix` and `doctor` that name a cluster of the user's own.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 #[group(skip)]
-#[non_exhaustive]
 pub struct Placement {
     /// Test a running cluster at these addresses, using only keys under a fresh prefix. Faults are injected only if the
     /// system file has [external.ssh] or [external.commands]
@@ -66,17 +65,8 @@ impl Placement {
         !self.endpoints.is_empty() || self.compose_file.is_some() || self.pods.selector.is_some()
     }
 
-    /// Checks that the cluster exists and fits `system`, without starting anything.
-    ///
-    /// # Errors
-    /// When an endpoint refuses connections, the compose file cannot be used, or neither is given and `system` has no
-    /// command that starts a node.
-    pub fn check(&self, system: &System) -> Result<()> {
-        self.spec_alone(&SystemSpec::from_released(system)?).map(drop)
-    }
-
     /// Like [`Self::spec`], for a command that has no [`RunArgs`].
-    pub(crate) fn spec_alone(&self, system: &SystemSpec) -> Result<ClusterSpec> {
+    pub(crate) fn spec_alone(&self, system: &System) -> Result<ClusterSpec> {
         let kind = match self.compose_file {
             Some(_) => ClusterKind::Docker,
             None => ClusterKind::Lab,
@@ -85,7 +75,7 @@ impl Placement {
     }
 
     /// Where the nodes come from. Reads the compose file, or connects to the endpoints.
-    pub(crate) fn spec(&self, kind: ClusterKind, net: Net, system: &SystemSpec) -> Result<ClusterSpec> {
+    pub(crate) fn spec(&self, kind: ClusterKind, net: Net, system: &System) -> Result<ClusterSpec> {
         if self.is_own() && system.driver == DriverKind::StdinJson {
             bail!("stdin-json nodes run only in the lab: remove --endpoints, --compose-file or --selector");
         }

@@ -172,7 +172,7 @@ impl Schedule {
     /// run has no downgrades, the turns after the last upgrade only stop a node. Returns the number of turns in one
     /// such round.
     fn roll_versions(&mut self, config: &Settings) -> usize {
-        let steps = config.nodes * config.system.deployment.upgrades.len();
+        let steps = config.nodes * config.system.node.upgrades.len();
         let mut faults = config.families.iter().flatten();
         let returns = faults.any(|fault| matches!(fault.kind, FaultKind::Downgrade { .. }));
         let turns = self
@@ -383,11 +383,9 @@ fn fit(seed: u64, drawn: &mut FaultPlanOptions, config: &Settings) -> Result<Fau
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::parse;
 
     fn schedule(flags: &str, seed: u64) -> Result<(Settings, Schedule)> {
-        let (cli, options) = parse(format!("workloads --seed {seed} {flags}").split(' '))?;
-        let config = Settings::new(&cli.run, &options)?;
+        let config = Settings::typed(&format!("--seed {seed} {flags}"))?;
         let schedule = Schedule::of(&config)?;
         Ok((config, schedule))
     }

@@ -3,15 +3,13 @@
 use std::fs;
 
 use super::*;
-use crate::cli::{Cli, Command, parse};
 use crate::system::System;
-use clap::Parser;
 
 #[test]
 fn simulated_run_has_bursts_and_latency_unless_it_was_recorded_without() {
     let timing = |flags: &str, is_recorded| {
-        let line = format!("workloads run --simulate{flags}");
-        let (_, mut options) = parse(line.split(' ').map(str::to_owned)).expect("understood");
+        let line = format!("run --simulate{flags}");
+        let mut options = RunArgs::parse(line.split(' ')).expect("understood");
         if is_recorded {
             options.keep_recorded_timing();
         }
@@ -31,13 +29,7 @@ fn simulated_run_has_bursts_and_latency_unless_it_was_recorded_without() {
 }
 
 fn config(words: &[String]) -> Settings {
-    let (cli, options) = parse([&["workloads".to_owned()], words].concat()).expect("understood");
-    let args = match cli.command {
-        Some(Command::Run(args)) => args,
-        Some(Command::Soak(args)) => args.many.run,
-        _ => cli.run,
-    };
-    Settings::new(&args, &options).expect("fits together")
+    Settings::new(&RunArgs::parse(words).expect("understood")).expect("fits together")
 }
 
 fn typed(line: &str) -> Settings {
@@ -365,11 +357,8 @@ fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
             "the clients would only read or remove data",
         ),
     ] {
-        let words = [vec!["workloads".to_owned()], typed(&words)].concat();
-        let Some(Command::Run(args)) = Cli::try_parse_from(words).expect("understood").command else {
-            panic!("a run")
-        };
-        let refused = RunConfig::new(&args).expect_err(expected).to_string();
+        let args = RunArgs::parse(typed(&words)).expect("understood");
+        let refused = Settings::new(&args).expect_err(expected).to_string();
         assert!(refused.starts_with(expected), "{refused}");
     }
 }
@@ -377,11 +366,9 @@ fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
 #[test]
 fn members_that_never_change_are_no_churn() {
     let refused = |words: &[&str]| {
-        let words = [&["workloads", "run", "--workload", "churn"], words].concat();
-        let Some(Command::Run(args)) = Cli::try_parse_from(words).expect("understood").command else {
-            panic!("a run")
-        };
-        RunConfig::new(&args).expect_err("refused").to_string()
+        let words = [&["run", "--workload", "churn"], words].concat();
+        let args = RunArgs::parse(words).expect("understood");
+        Settings::new(&args).expect_err("refused").to_string()
     };
     let named = refused(&["--nemesis", "kill"]);
     assert!(

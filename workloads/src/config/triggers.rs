@@ -1,8 +1,8 @@
 //! Checks, before a cluster starts, that it can observe the events that a run's faults wait for.
 
 use anyhow::{Result, bail};
+use nemesis::backend::lab::Net;
 use nemesis::fault::{Event, HoldPoint, Meanwhile, StormPart};
-use nemesis::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId};
 use regex_lite::Regex;
 
@@ -131,17 +131,14 @@ fn no_disk(config: &Settings, in_lab: bool) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::cli::parse;
 
     fn refusal(flags: &str, fault: &str, lasting: &str) -> Option<String> {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("plan.json");
         let step = format!(r#"{{"at":"1s","fault":{fault},"lasting":"{lasting}","recovery":"0s"}}"#);
         std::fs::write(&path, format!(r#"{{"seed":1,"length":"5s","steps":[{step}]}}"#)).expect("written");
-        let line = format!("workloads --plan {} {flags}", path.display());
-        let (cli, options) = parse(line.split_whitespace()).expect("valid flags");
-        options
-            .configure(&cli.run)
+        let line = format!("--plan {} {flags}", path.display());
+        super::Settings::typed(&line)
             .err()
             .map(|error| format!("{error:#}"))
     }

@@ -12,42 +12,41 @@ use super::args::{ClusterKind, RunArgs};
 use super::faults::{LeftOut, families, planned, usual};
 use super::fit::{fitting_workload, unsupported_by};
 use super::jobs::require_lab;
-use super::options::RunOptions;
 use super::schedule::Schedule;
 use super::{Settings, placement, schedule, triggers};
 use crate::cluster::{ClusterSpec, DOCKER_NODES, loopback_reason};
 use crate::generator::{Arrivals, Pace};
 use crate::simulation;
-use crate::system::{CONSISTENCY_MODEL, SystemSpec};
+use crate::system::{CONSISTENCY_MODEL, System};
 use crate::workload::{AnyWorkload, OwnWorkload};
 
 impl Settings {
     /// Like [`Self::new`], with the file that `args` names already read.
-    pub(crate) fn for_system(mut system: SystemSpec, args: &RunArgs, options: &RunOptions) -> Result<Self> {
-        if options.jobs.is_some() {
+    pub(crate) fn for_system(mut system: System, args: &RunArgs) -> Result<Self> {
+        if args.jobs.is_some() {
             require_lab(args.cluster)?;
         }
-        if options.simulate {
-            check_simulation(&system, args, options)?;
+        if args.simulate {
+            check_simulation(&system, args)?;
         }
-        system.choose(&options.param)?;
-        system.defaults.is_simulated = options.simulate;
-        system.defaults.spare.clone_from(&options.spare);
-        if let Some(model) = &options.consistency {
+        system.choose(&args.param)?;
+        system.defaults.is_simulated = args.simulate;
+        system.defaults.spare.clone_from(&args.spare);
+        if let Some(model) = &args.consistency {
             system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
         }
-        let args = &options.with_usual_load(args, &system)?;
-        let workload = choose_workload(&system, args, options)?;
-        let spec = options.placement.spec(args.cluster, args.net, &system)?;
+        let args = &args.with_usual_load(&system)?;
+        let workload = choose_workload(&system, args)?;
+        let spec = args.placement.spec(args.cluster, args.net, &system)?;
         let mut args = placement::fitted(args, &spec)?;
         let is_alone = system.scope.nodes.is_empty() && !system.is_clustered();
-        let picks_nodes = options.picks_nodes && matches!(spec, ClusterSpec::Lab(_));
+        let picks_nodes = args.picks_nodes && matches!(spec, ClusterSpec::Lab(_));
         if picks_nodes && (is_alone || system.fixes_sizes()) {
             args.nodes = system.sizes()[0];
         }
         let args = &args;
-        check_size(&system, args, options, &spec)?;
-        let mut faults = ChosenFaults::of(workload, &system, args, options, &spec)?;
+        check_size(&system, args, &spec)?;
+        let mut faults = ChosenFaults::of(workload, &system, args, &spec)?;
         faults
             .left_out
             .extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
@@ -59,21 +58,20 @@ impl Settings {
             check_built_in_compose(&system, args)?;
         }
         check_flags(&system, args)?;
-        let mut config = Self::from_flags(workload, system, args, options, faults)?;
-        config.complete(options, &spec)?;
+        let mut config = Self::from_flags(workload, system, args, faults)?;
+        config.complete(args, &spec)?;
         Ok(config)
     }
 
     fn from_flags(
         workload: AnyWorkload,
-        system: SystemSpec,
+        system: System,
         args: &RunArgs,
-        options: &RunOptions,
         faults: ChosenFaults,
     ) -> Result<Self> {
         let replayed = faults.plan.as_ref().map(|(_, plan)| plan);
         let time_limit = match replayed {
-            Some(plan) if options.open_ended && !plan.length.0.is_zero() => plan.length.0,
+            Some(plan) if args.open_ended && !plan.length.0.is_zero() => plan.length.0,
             _ => args.time_limit,
         };
         // By default, a plan is replayed with the seed of the run that recorded it, because that seed chose each
@@ -84,22 +82,22 @@ impl Settings {
             .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
         Ok(Self {
             own: None,
-            script: options.script.as_ref().map(std::path::absolute).transpose()?,
-            consistency: consistency(&system, options),
-            fault_duration: options.fault_duration.or(system.defaults.fault_duration),
-            recovery: options.recovery.or(system.defaults.recovery),
-            known_bug: options.known_bug.clone(),
-            placement: options.placement.clone(),
-            jobs: options.jobs.clone(),
-            open_ended: options.open_ended,
-            extend_to: options.extend_to,
-            check_gap: options.check_gap,
-            quiet_period: options.quiet_period,
-            functions: options.functions.clone(),
-            discard_data: options.discard_data,
-            capture: options.capture,
-            trace_writes: options.trace_writes,
-            simulation: options.simulation(),
+            script: args.script.as_ref().map(std::path::absolute).transpose()?,
+            consistency: consistency(&system, args),
+            fault_duration: args.fault_duration.or(system.defaults.fault_duration),
+            recovery: args.recovery.or(system.defaults.recovery),
+            known_bug: args.known_bug.clone(),
+            placement: args.placement.clone(),
+            jobs: args.jobs.clone(),
+            open_ended: args.open_ended,
+            extend_to: args.extend_to,
+            check_gap: args.check_gap,
+            quiet_period: args.quiet_period,
+            functions: args.functions.clone(),
+            discard_data: args.discard_data,
+            capture: args.capture,
+            trace_writes: args.trace_writes,
+            simulation: args.simulation(),
             system_name: args.system.clone(),
             system,
             workload,
@@ -119,7 +117,7 @@ impl Settings {
             concurrency: usize::from(args.concurrency),
             reserve: args.reserve.clone(),
             bursts: 1,
-            short_wait: options.short_wait,
+            short_wait: args.short_wait,
             weights: args.weights.clone(),
             nodes: usize::from(args.nodes),
             // Short enough to be easy to retype.
@@ -137,11 +135,11 @@ impl Settings {
     }
 
     /// Derives the settings that depend on the others, and checks that the load and the faults can be planned.
-    fn complete(&mut self, options: &RunOptions, spec: &ClusterSpec) -> Result<()> {
+    fn complete(&mut self, args: &RunArgs, spec: &ClusterSpec) -> Result<()> {
         self.mix_storms(spec)?;
         self.fit_holds(spec);
         self.adapt_to_exercise()?;
-        self.bursts = self.largest_burst(options);
+        self.bursts = self.largest_burst(args);
         self.own = OwnWorkload::examine(self.workload, &self.system, self.seed)?;
         if let Err(why) = self.load() {
             bail!(why);
@@ -155,13 +153,13 @@ impl Settings {
 
     /// The value of `--bursts`, or its default. Simulated runs use bursts by default. In the simulation's guest
     /// machine, operations complete so quickly that they would never overlap if they were evenly spaced.
-    pub(super) fn largest_burst(&self, options: &RunOptions) -> u32 {
+    pub(super) fn largest_burst(&self, args: &RunArgs) -> u32 {
         // Long gaps between the bursts would leave short faults without load.
         let usual = ((self.slowest_rate() / 4.0) as u32)
             .max(4)
             .min(self.concurrency as u32);
-        let is_usual = options.simulate && options.picks_arrivals && self.arrivals == Arrivals::Even;
-        options.bursts.unwrap_or(if is_usual { usual } else { 1 })
+        let is_usual = args.simulate && args.picks_arrivals && self.arrivals == Arrivals::Even;
+        args.bursts.unwrap_or(if is_usual { usual } else { 1 })
     }
 }
 
@@ -175,17 +173,11 @@ struct ChosenFaults {
 }
 
 impl ChosenFaults {
-    fn of(
-        workload: AnyWorkload,
-        system: &SystemSpec,
-        args: &RunArgs,
-        options: &RunOptions,
-        spec: &ClusterSpec,
-    ) -> Result<Self> {
+    fn of(workload: AnyWorkload, system: &System, args: &RunArgs, spec: &ClusterSpec) -> Result<Self> {
         let plan = args
             .plan
             .as_deref()
-            .map(|path| planned(path, (!options.open_ended).then_some(args.time_limit)))
+            .map(|path| planned(path, (!args.open_ended).then_some(args.time_limit)))
             .transpose()?;
         let (names, mut left_out) = match &plan {
             Some(_) => (Vec::new(), Vec::new()),
@@ -227,7 +219,7 @@ impl ChosenFaults {
     }
 
     /// Refuses a fault that the cluster cannot take, and a workload that lacks the faults that it needs.
-    fn check(&self, workload: AnyWorkload, system: &SystemSpec, spec: &ClusterSpec) -> Result<()> {
+    fn check(&self, workload: AnyWorkload, system: &System, spec: &ClusterSpec) -> Result<()> {
         let faults = || self.families.iter().flatten();
         for fault in faults() {
             if let Some(why) = spec.cannot(fault) {
@@ -262,24 +254,24 @@ impl ChosenFaults {
     }
 }
 
-fn consistency(system: &SystemSpec, options: &RunOptions) -> Option<String> {
+fn consistency(system: &System, args: &RunArgs) -> Option<String> {
     let default = system.defaults.consistency.clone();
-    options.consistency.clone().or(default)
+    args.consistency.clone().or(default)
 }
 
-fn choose_workload(system: &SystemSpec, args: &RunArgs, options: &RunOptions) -> Result<AnyWorkload> {
-    let [is_omitted, ..] = options.picks_load;
-    let named = match options.script {
+fn choose_workload(system: &System, args: &RunArgs) -> Result<AnyWorkload> {
+    let [is_omitted, ..] = args.picks_load;
+    let named = match args.script {
         Some(_) if is_omitted => AnyWorkload::Exercise,
-        _ => AnyWorkload::from_released(args.workload).resolved(system),
+        _ => args.workload.resolved(system),
     };
-    fitting_workload(named, is_omitted, consistency(system, options).as_deref(), system)
+    fitting_workload(named, is_omitted, consistency(system, args).as_deref(), system)
 }
 
-fn check_simulation(system: &SystemSpec, args: &RunArgs, options: &RunOptions) -> Result<()> {
+fn check_simulation(system: &System, args: &RunArgs) -> Result<()> {
     if args.cluster != ClusterKind::Lab
-        || options.placement.is_own()
-        || args.net == nemesis::lab::Net::Iptables
+        || args.placement.is_own()
+        || args.net == nemesis::backend::lab::Net::Iptables
     {
         bail!("--simulate runs local processes on the lab's switch: remove --cluster, --endpoints and --net");
     }
@@ -288,11 +280,11 @@ fn check_simulation(system: &SystemSpec, args: &RunArgs, options: &RunOptions) -
     Ok(())
 }
 
-fn check_size(system: &SystemSpec, args: &RunArgs, options: &RunOptions, spec: &ClusterSpec) -> Result<()> {
+fn check_size(system: &System, args: &RunArgs, spec: &ClusterSpec) -> Result<()> {
     if system.is_embedded() && (args.nodes > 1 || !matches!(spec, ClusterSpec::Lab(_))) {
         bail!("an embedded store is one process in the lab: remove --nodes, --cluster and --endpoints");
     }
-    if !options.placement.is_own() {
+    if !args.placement.is_own() {
         system
             .require_size(args.nodes.into())
             .map_err(anyhow::Error::msg)?;
@@ -301,14 +293,14 @@ fn check_size(system: &SystemSpec, args: &RunArgs, options: &RunOptions, spec: &
 }
 
 /// Refuses the flags that the shipped `docker-compose.yml` cannot honour.
-fn check_built_in_compose(system: &SystemSpec, args: &RunArgs) -> Result<()> {
+fn check_built_in_compose(system: &System, args: &RunArgs) -> Result<()> {
     if usize::from(args.nodes) != DOCKER_NODES {
         bail!(
             "docker-compose.yml has {DOCKER_NODES} nodes: remove --nodes {}",
             args.nodes
         );
     }
-    if args.net != nemesis::lab::Net::Auto {
+    if args.net != nemesis::backend::lab::Net::Auto {
         bail!("containers use Docker's network: remove --net {}", args.net);
     }
     if args.bug.is_some() {
@@ -325,7 +317,7 @@ fn check_built_in_compose(system: &SystemSpec, args: &RunArgs) -> Result<()> {
 }
 
 /// Checks `--timeout` and `--bug`.
-fn check_flags(system: &SystemSpec, args: &RunArgs) -> Result<()> {
+fn check_flags(system: &System, args: &RunArgs) -> Result<()> {
     if args.timeout >= Duration::from_secs(60) {
         bail!(
             "--timeout {:?} is too long: it must be less than a minute",

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use nemesis::disk::TracedCall;
-use nemesis::disk::internal::tear;
 use serde::{Deserialize, Serialize};
 
 use super::injection::{DiskError, Site};
@@ -369,7 +368,7 @@ fn unsynced_sentence(timeline: &Timeline<'_>, files: &[LostFile], trigger: Trigg
 }
 
 fn torn_sentence(timeline: &Timeline<'_>, state: &[Loss], files: &[LostFile], point: usize) -> String {
-    let clause = |(loss, file): (&Loss, &LostFile)| match tear(loss.deviation) {
+    let clause = |(loss, file): (&Loss, &LostFile)| match loss.deviation.tear() {
         Some(tear) => format!("{} {tear}", name(timeline, file)),
         None => format!("{} is not durable", subject(timeline, file)),
     };

@@ -10,12 +10,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use nemesis::disk::internal::{Spoil, save_exactly, spoiled};
-use nemesis::disk::{Image, Rules};
-use nemesis::internal::{find_file, path_folders};
-use nemesis::lab::internal::before_each_call;
-use nemesis::lab::{Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
-use nemesis::node::EndStatus;
+use nemesis::backend::lab::{Lab, LabHandle, LabOptions, NodeSpec};
+use nemesis::disk::{Image, Rules, Spoil, spoiled};
+use nemesis::fault::node::EndStatus;
+use nemesis::os::search_path::{find_file, path_folders};
 use nemesis::{Backend, NodeId, NodeState};
 use nix::sys::stat::Mode;
 use parking_lot::Mutex;
@@ -33,7 +31,8 @@ use crate::record::folder::RunDir;
 use crate::record::program_copy::with_its_kind;
 use crate::record::system_files::is_separator;
 use crate::runner::exit_log::ExitLog;
-use crate::system::quoted;
+use nemesis::backend::lab::Launch;
+use nemesis::os::shell::quoted;
 
 /// What `crash.json` and `finding.json` give as the system.
 pub(super) const NAME: &str = "command";
@@ -239,34 +238,28 @@ impl Shell<'_> {
         let is_unbuffered = records && self.subject.is_unbuffered.load(Relaxed);
         let shell = if is_unbuffered { UNBUFFERED_SHELL } else { "sh" };
         let script = format!("exec {redirection} && cd ./data && exec {shell} -c \"$0\"");
-        let mut spec = NodeSpec {
-            id: self.node.clone(),
-            program: "/bin/sh".into(),
-            args: vec!["-c".into(), script.into(), command.into()],
-            // Keep git from acting on a repository that contains the results directory.
-            env: vec![("GIT_CEILING_DIRECTORIES".into(), self.dir.clone().into())],
-            dir: self.dir.clone(),
-            data: self.dir.join("data"),
-            log: self.dir.join("node.log"),
-            forward: Vec::new(),
-        };
+        let args = vec!["-c".into(), script.into(), command.into()];
+        // Keep git from acting on a repository that contains the results directory.
+        let env = vec![("GIT_CEILING_DIRECTORIES".into(), self.dir.clone().into())];
+        let mut spec = NodeSpec::new(
+            self.node.clone(),
+            self.dir.clone(),
+            Launch::new("/bin/sh".into(), args, env),
+        );
         if is_unbuffered {
-            spec.env.extend(unbuffered_variables());
+            spec.main().env.extend(unbuffered_variables());
         }
-        let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
+        let mut options = LabOptions::default();
         if let Some(tracer) = self.tracer.as_ref().filter(|_| records) {
-            tracer.wrap(&mut spec, &mut extras);
+            tracer.wrap(&mut spec);
         }
-        (extras.disk_rules, extras.record_limit) = (self.subject.rules, Some(LIMIT));
+        (spec.disk.rules, spec.disk.record_limit) = (self.subject.rules, Some(LIMIT));
         if let Some(injection) = self.injection.as_ref().filter(|_| records) {
-            injection.attach(0, &mut extras);
-            injection
-                .tracer
-                .iter()
-                .for_each(|tracer| tracer.wrap(&mut spec, &mut extras));
+            injection.attach(0, &mut spec);
+            injection.tracer.iter().for_each(|tracer| tracer.wrap(&mut spec));
         }
         options.simulated_disks = records;
-        Ok(Lab::start_with(handle, &options, vec![(spec, extras)])?)
+        Ok(Lab::start(handle, &options, vec![spec])?)
     }
 
     /// Waits for the command to exit, and kills what it has left running. Returns how it failed, if it did.
@@ -346,13 +339,10 @@ impl Shell<'_> {
         let lab = self.start(self.handle.isolate_thread(&[])?, command, ">stdout", true)?;
         let output = Arc::new(Mutex::new(Output::default()));
         let (hook, tracer) = (output.clone(), self.tracer.clone());
-        before_each_call(
-            &lab,
-            Arc::new(move |call| {
-                tracer.iter().for_each(|tracer| tracer.before_change(call));
-                hook.lock().drain();
-            }),
-        );
+        lab.before_each_call(Arc::new(move |call| {
+            tracer.iter().for_each(|tracer| tracer.before_change(call));
+            hook.lock().drain();
+        }));
         // The shell starts the command only when the pipe has a reader.
         let mut reader = output.lock();
         reader.pipe = Some(
@@ -388,7 +378,7 @@ impl Shell<'_> {
     fn check(&mut self, data: &Image, input: &[Vec<u8>], limit: Duration) -> Result<Option<String>> {
         let isolate = || self.handle.isolate_thread(std::slice::from_ref(&self.dir));
         let handle = self.checker.is_none().then(isolate).transpose()?;
-        save_exactly(data, &self.dir.join("data"))?;
+        data.save_exactly(&self.dir.join("data"))?;
         fs::write(self.dir.join("stdin"), input.concat())?;
         fs::write(self.dir.join("node.log"), "")?;
         let lab = match self.checker.clone() {
@@ -539,7 +529,7 @@ impl Tester for Shell<'_> {
             .iter()
             .flat_map(|lab| lab.log_tail(&self.node, lines));
         lines
-            .filter(|line| line != nemesis::internal::RESTART_LINE)
+            .filter(|line| line != nemesis::os::node_log::RESTART_LINE)
             .map(|line| line + "\n")
             .collect()
     }

@@ -4,13 +4,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use nemesis::lab::NodeExtras;
-use nemesis::lab::internal::{PendingCall, fail_calls};
+use nemesis::backend::lab::PendingCall;
 use nix::errno::Errno;
 use parking_lot::Mutex;
 
 use super::names::StableNames;
 use super::stacks::{Stack, Tracer};
+use nemesis::backend::lab::{ErrorHook, NodeSpec};
 
 const PAGE: u64 = 4096;
 /// The kernel splits a write into parts of about this size.
@@ -237,9 +237,9 @@ impl Progress {
 }
 
 impl Injection {
-    pub(super) fn attach(self: &Arc<Self>, node: usize, extras: &mut NodeExtras) {
+    pub(super) fn attach(self: &Arc<Self>, node: usize, spec: &mut NodeSpec) {
         let own = self.clone();
-        fail_calls(extras, move |call| own.decide(node, call));
+        spec.disk.errors = Some(ErrorHook::new(move |call| own.decide(node, call)));
     }
 
     /// The call that corresponds to the target, once it has been made.

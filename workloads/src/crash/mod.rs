@@ -46,7 +46,7 @@ use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use nemesis::lab::LabHandle;
+use nemesis::backend::lab::LabHandle;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 

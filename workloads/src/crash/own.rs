@@ -14,7 +14,7 @@ use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
 use crate::analysis::rule::MutationTest;
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
-use crate::system::{Durability, SystemSpec};
+use crate::system::{Durability, System};
 use crate::workload::{OwnWorkload, invocation_of};
 
 /// The steps, one letter each: `w` writes, `m` runs maintenance, `r` reopens and `k` kills.
@@ -39,7 +39,7 @@ pub(super) struct Own {
 impl Own {
     pub(super) fn new(
         workload: Arc<OwnWorkload>,
-        system: &SystemSpec,
+        system: &System,
         seed: u64,
         size: Option<usize>,
     ) -> Result<Self> {

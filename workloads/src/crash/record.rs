@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use checker::history::Value;
-use nemesis::lab::internal::{CallKind, before_each_call, observe_maps};
+use nemesis::backend::lab::CallKind;
 use tokio::sync::Notify;
 
 use super::barrier::Barrier;
@@ -82,24 +82,17 @@ struct Recorder<'a, 'b> {
 pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -> Result<Recording> {
     let tracer = rerun.and_then(|rerun| rerun.tracer.clone());
     if let Some(tracer) = &tracer {
-        store
-            .cluster
-            .specs
-            .iter_mut()
-            .for_each(|(spec, extras)| tracer.wrap(spec, extras));
+        store.cluster.specs.iter_mut().for_each(|spec| tracer.wrap(spec));
     }
     store.cluster.start_recording(store.handle, LIMIT)?;
     store.start_in_turn()?;
     let dirs = store.cluster.load_dirs()?;
     let monitor = Arc::new(Monitor::default());
     let hook = monitor.clone();
-    before_each_call(
-        store.cluster.lab()?,
-        Arc::new(move |call| {
-            tracer.iter().for_each(|tracer| tracer.before_change(call));
-            hook.before(call);
-        }),
-    );
+    store.cluster.lab()?.before_each_call(Arc::new(move |call| {
+        tracer.iter().for_each(|tracer| tracer.before_change(call));
+        hook.before(call);
+    }));
     let mut recorder = Recorder {
         store,
         monitor,
@@ -155,12 +148,9 @@ pub(super) fn record_with(
     first: &Timeline<'_>,
 ) -> Result<Recording> {
     let (specs, start) = (store.cluster.specs.clone(), first.state(&first.at(0), &[], 0));
-    for (node, (spec, extras)) in store.cluster.specs.iter_mut().enumerate() {
-        injection.attach(node, extras);
-        injection
-            .tracer
-            .iter()
-            .for_each(|tracer| tracer.wrap(spec, extras));
+    for (node, spec) in store.cluster.specs.iter_mut().enumerate() {
+        injection.attach(node, spec);
+        injection.tracer.iter().for_each(|tracer| tracer.wrap(spec));
     }
     let earlier = &first.recording.load;
     let sent = earlier
@@ -226,7 +216,7 @@ impl Recorder<'_, '_> {
         if is_intact {
             self.check_running_store()?;
         }
-        observe_maps(self.store.cluster.lab()?);
+        self.store.cluster.lab()?.observe_maps();
         Ok(())
     }
 
@@ -512,7 +502,7 @@ impl Recorder<'_, '_> {
         outcome: Outcome,
         time: std::ops::Range<Instant>,
     ) -> Result<()> {
-        observe_maps(self.store.cluster.lab()?);
+        self.store.cluster.lab()?.observe_maps();
         let (load, f) = (&mut self.load, write.f);
         self.remaining -= 1;
         match outcome {

@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
-use nemesis::disk::internal::relies_on_write_range;
 use nemesis::disk::{Rules, Trace};
 use serde::{Deserialize, Serialize};
 
@@ -20,9 +19,10 @@ use super::subject::Subject;
 use super::workload::Symptom;
 use crate::finding::{Finding, Signature, unseen};
 use crate::report::count;
-use crate::system::{Durability, quoted};
+use crate::system::Durability;
 use crate::verdict::situation::{Situation, Situations};
 use crate::verdict::{Assessment, Doubt, DoubtKind, Grade, Validity};
+use nemesis::os::shell::quoted;
 
 /// The file with the verdict, in the exploration's folder.
 pub(crate) const RESULTS: &str = "crash.json";
@@ -583,7 +583,7 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
         .at(plan.timeline.calls.len())
         .replays
         .iter()
-        .any(relies_on_write_range)
+        .any(|it| it.relies_on_write_range())
     {
         let advice = "some data is durable only because a sync of another file follows its `sync_file_range`. That holds on ext4 \
                       and xfs, but is not guaranteed: call `fdatasync` on the file itself";

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use checker::history::Value;
+use nemesis::backend::lab::LabHandle;
 use nemesis::disk::Trace;
-use nemesis::lab::LabHandle;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
@@ -18,7 +18,7 @@ use crate::client::exercise::Exerciser;
 use crate::cluster::{Boot, Restartable};
 use crate::exercise::{DUMP, Dump};
 use crate::generator::Invocation;
-use crate::system::{Clients, Durability, Outcome, SystemSpec};
+use crate::system::{Clients, Durability, Outcome, System};
 
 /// The shortest and the longest pause between two attempts.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
@@ -97,7 +97,7 @@ impl Recovery {
 pub(super) struct Store<'a> {
     pub(super) cluster: Restartable,
     pub(super) handle: &'a LabHandle,
-    pub(super) system: &'a SystemSpec,
+    pub(super) system: &'a System,
     pub(super) workload: &'a dyn Workload,
     pub(super) runtime: Runtime,
     /// Set for the workload `exercise`, with its seed.
@@ -122,7 +122,7 @@ impl<'a> Store<'a> {
     pub(super) fn new(
         cluster: Restartable,
         handle: &'a LabHandle,
-        system: &'a SystemSpec,
+        system: &'a System,
         workload: &'a dyn Workload,
     ) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()

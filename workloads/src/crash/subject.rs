@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use nemesis::backend::lab::LabHandle;
 use nemesis::disk::{Image, Rules, Trace};
-use nemesis::lab::LabHandle;
 use parking_lot::Mutex;
 
 use super::injection::Injection;

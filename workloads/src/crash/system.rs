@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use nemesis::backend::lab::{LabHandle, Net};
 use nemesis::disk::Trace;
-use nemesis::lab::{LabHandle, Net};
 use parking_lot::Mutex;
 
 use super::args::CrashArgs;
@@ -29,7 +29,7 @@ use crate::cluster::{Boot, LabSpec, Restartable, StartPlan};
 use crate::exercise::EXERCISE;
 use crate::record::folder::RunDir;
 use crate::record::system_files::SystemFiles;
-use crate::system::{DriverKind, Durability, SystemSpec};
+use crate::system::{DriverKind, Durability, System};
 use crate::workload::{AnyWorkload, OwnWorkload};
 
 /// The timeout of a request.
@@ -41,7 +41,7 @@ const REPEATED_GROWTH_SHARE: u32 = 60;
 
 pub(super) struct SystemSubject {
     pub(super) source: Source,
-    system: SystemSpec,
+    system: System,
     workload: Box<dyn Workload>,
     seed: u64,
     /// Set for the workload `exercise`.
@@ -61,7 +61,7 @@ pub(super) struct SystemSubject {
 }
 
 /// Why the states of `system` cannot be explored, if they cannot.
-pub(crate) fn unsupported(system: &SystemSpec) -> Option<String> {
+pub(crate) fn unsupported(system: &System) -> Option<String> {
     let name = &system.name;
     if system.driver == DriverKind::StdinJson || !system.uses_disk() {
         return Some(format!(
@@ -72,7 +72,7 @@ pub(crate) fn unsupported(system: &SystemSpec) -> Option<String> {
 }
 
 /// Why `system` cannot run the built-in load, if it cannot.
-fn lacks_key_values(system: &SystemSpec) -> Option<String> {
+fn lacks_key_values(system: &System) -> Option<String> {
     let name = &system.name;
     let missing = ["get", "set"]
         .into_iter()
@@ -84,7 +84,7 @@ impl SystemSubject {
     /// `typed` is the value of `--system`, and `replayed` the source of the finding to replay.
     pub(super) fn new(args: &CrashArgs, typed: &str, replayed: Option<&Source>) -> Result<Self> {
         let writes = args.writes.map(|writes| writes as usize);
-        let mut system = SystemSpec::find(typed)?;
+        let mut system = System::find(typed)?;
         system.require_command()?;
         if let Some(why) = unsupported(&system) {
             bail!(why);
@@ -208,7 +208,7 @@ impl Subject for SystemSubject {
     }
 
     fn skips_creation(&self) -> bool {
-        self.system.deployment.startup.has_first_start()
+        self.system.node.has_first_start()
     }
 
     fn prepare(&self) -> Result<()> {

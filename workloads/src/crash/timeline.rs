@@ -5,7 +5,6 @@
 use std::ops::Range;
 use std::time::Instant;
 
-use nemesis::disk::internal::path_of;
 use nemesis::disk::{Deviation, Image, Replay, Trace, TracedCall};
 
 use super::recording::{CrashState, Recording};
@@ -245,7 +244,7 @@ impl Disks<'_> {
 
     /// A name that the file whose data is lost has at this point.
     pub(super) fn path(&self, loss: Loss) -> Option<String> {
-        path_of(&self.replays[loss.node], loss.deviation.inode()?)
+        self.replays[loss.node].path_of(loss.deviation.inode()?)
     }
 
     fn images(&self, state: &[Loss]) -> Vec<Image> {

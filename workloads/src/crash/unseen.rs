@@ -1,7 +1,6 @@
 //! Withholds a verdict that depends on calls which the simulated disk could not observe.
 
 use nemesis::disk::Trace;
-use nemesis::disk::internal::{unseen_ranges, unseen_syncs};
 
 use super::explore::Explored;
 use super::findings::FailureGroup;
@@ -9,12 +8,12 @@ use super::findings::FailureGroup;
 /// Turns each new finding that an unseen `sync` could refute into a note and a doubt. Also doubts a pass that an unseen
 /// range of an `msync` could refute.
 pub(super) fn review(traces: &[Trace], explored: &mut Explored) {
-    if let Some(why) = traces.iter().find_map(unseen_ranges) {
+    if let Some(why) = traces.iter().find_map(Trace::unseen_ranges) {
         explored.doubt = Some(format!(
             "the store syncs a mapped file, but the range of an `msync` cannot be seen here: {why}"
         ));
     }
-    let Some(why) = traces.iter().find_map(unseen_syncs) else {
+    let Some(why) = traces.iter().find_map(Trace::unseen_syncs) else {
         return;
     };
     let needs_loss =

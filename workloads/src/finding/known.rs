@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use nemesis::plan::{FAULT_NAMES, LATER_FAULT_NAMES, specs_named};
+use nemesis::plan::{FAULT_NAMES, OVERRIDABLE_FAULT_NAMES, specs_named};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -60,7 +60,7 @@ impl FromStr for KnownBug {
 pub(crate) fn validate(known: &[KnownBug], actions: &[&str]) -> Result<(), String> {
     let built_in = FAULT_NAMES
         .iter()
-        .chain(LATER_FAULT_NAMES)
+        .chain(OVERRIDABLE_FAULT_NAMES)
         .filter_map(|name| specs_named(name));
     let families = built_in.flatten().map(|fault| fault_kind(fault.kind.family()));
     let kinds = Vec::from_iter(

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::{Context, Generator, Invocation, Next, at_once, soon};
+use super::{Context, Generator, Invocation, Next};
 use crate::system::Outcome;
 
 /// A generator of any kind.
@@ -110,70 +110,6 @@ impl Generator for Then {
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
         let at = self.at.get(&context.worker).copied().unwrap_or(0);
         if let Some(part) = self.parts.get_mut(at) {
-            part.update(context, invocation, outcome);
-        }
-    }
-}
-
-/// Runs generators in sequence, with a barrier: a part starts when the previous one has ended for every worker and has
-/// no operation in flight.
-pub struct Phases {
-    parts: Vec<AnyGenerator>,
-    at: usize,
-    /// Per worker, whether the part has ended for it.
-    ended: Vec<bool>,
-    /// Per worker, whether an operation is in flight.
-    open: Vec<bool>,
-}
-
-impl Phases {
-    /// Runs `parts` in order, for this number of workers.
-    #[must_use]
-    pub fn new(workers: usize, parts: Vec<AnyGenerator>) -> Self {
-        Self {
-            parts,
-            at: 0,
-            ended: vec![false; workers],
-            open: vec![false; workers],
-        }
-    }
-
-    fn ask(&mut self, context: Context, ask: impl Fn(&mut AnyGenerator) -> Next) -> Next {
-        loop {
-            let Some(part) = self.parts.get_mut(self.at) else {
-                return Next::Done;
-            };
-            if !self.ended[context.worker] {
-                match ask(part) {
-                    Next::Done => self.ended[context.worker] = true,
-                    next => {
-                        self.open[context.worker] = matches!(next, Next::Invoke { .. });
-                        return next;
-                    }
-                }
-            }
-            let over = self.ended.iter().all(|ended| *ended) && self.open.iter().all(|open| !open);
-            if !over {
-                return soon(context);
-            }
-            self.at += 1;
-            self.ended.fill(false);
-        }
-    }
-}
-
-impl Generator for Phases {
-    fn next(&mut self, context: Context) -> Next {
-        self.ask(context, |part| part.next(context))
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.ask(context, |part| part.next_of(context, f))
-    }
-
-    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        self.open[context.worker] = false;
-        if let Some(part) = self.parts.get_mut(self.at) {
             part.update(context, invocation, outcome);
         }
     }
@@ -312,80 +248,6 @@ impl<G: Generator> Generator for Limit<G> {
 
     fn next_of(&mut self, context: Context, f: &'static str) -> Next {
         self.ask(|inner| inner.next_of(context, f))
-    }
-
-    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        self.inner.update(context, invocation, outcome);
-    }
-}
-
-/// Makes each worker retry its operation until the outcome is ok or a mismatch.
-pub struct UntilOk<G> {
-    inner: G,
-    failed: BTreeMap<usize, Invocation>,
-}
-
-impl<G> UntilOk<G> {
-    /// The operations of `inner`, each until it succeeds.
-    #[must_use]
-    pub fn new(inner: G) -> Self {
-        Self {
-            inner,
-            failed: BTreeMap::new(),
-        }
-    }
-}
-
-impl<G: Generator> Generator for UntilOk<G> {
-    fn next(&mut self, context: Context) -> Next {
-        match self.failed.remove(&context.worker) {
-            Some(invocation) => at_once(context, invocation),
-            None => self.inner.next(context),
-        }
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        // Retry a failed operation only if it is named `f`. Otherwise it stays pending until its name is requested.
-        match self.failed.get(&context.worker) {
-            Some(invocation) if invocation.f == f => self.next(context),
-            _ => self.inner.next_of(context, f),
-        }
-    }
-
-    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        if matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. }) {
-            self.failed.insert(context.worker, invocation.clone());
-        }
-        self.inner.update(context, invocation, outcome);
-    }
-}
-
-/// Replaces the key of each operation with one drawn from a fixed set.
-pub struct OnKeys<G> {
-    inner: G,
-    rng: ChaCha12Rng,
-    keys: super::Zipf,
-}
-
-impl<G> OnKeys<G> {
-    /// Sends the operations of `inner` to the keys `k0`, `k1`, ..., distributed according to `keys`.
-    #[must_use]
-    pub fn new(seed: u64, keys: super::Zipf, inner: G) -> Self {
-        Self {
-            inner,
-            rng: ChaCha12Rng::seed_from_u64(seed),
-            keys,
-        }
-    }
-}
-
-impl<G: Generator> Generator for OnKeys<G> {
-    fn next(&mut self, context: Context) -> Next {
-        let mut next = self.inner.next(context);
-        if let Next::Invoke { invocation, .. } = &mut next {
-            invocation.key = format!("k{}", self.keys.draw(&mut self.rng));
-        }
-        next
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

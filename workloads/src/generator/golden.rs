@@ -97,7 +97,7 @@ const MS: u64 = 1_000_000;
 
 #[test]
 fn generators_do_what_their_golden_files_say() {
-    let cases: [(&str, AnyGenerator, usize); 13] = [
+    let cases: [(&str, AnyGenerator, usize); 10] = [
         (
             "mix",
             Box::new(Mix::new(1, vec![(3, count("get")), (1, count("set"))])),
@@ -112,28 +112,11 @@ fn generators_do_what_their_golden_files_say() {
             2,
         ),
         (
-            "phases",
-            Box::new(Phases::new(
-                3,
-                vec![
-                    Box::new(Limit::new(count("a"), 4)),
-                    Box::new(Limit::new(count("b"), 4)),
-                ],
-            )),
-            3,
-        ),
-        (
             "reserve",
             Box::new(Reserve::new(1, count("some"), count("rest"))),
             3,
         ),
         ("limit", Box::new(Limit::new(count("a"), 5)), 2),
-        ("until-ok", Box::new(UntilOk::new(Limit::new(count("a"), 12))), 2),
-        (
-            "on-keys",
-            Box::new(OnKeys::new(2, Zipf::new(5, 1.0), count("get"))),
-            2,
-        ),
         (
             "stagger",
             Box::new(Paced::new(count("get"), Pace::Closed, 200.0).arriving(Arrivals::Stagger, 3)),

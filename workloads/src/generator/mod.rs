@@ -19,7 +19,7 @@ mod window;
 mod zipf;
 
 pub use choice::{KeyChoice, Places};
-pub use compose::{AnyGenerator, Limit, Mix, OnKeys, Only, Phases, Reserve, Shared, Then, UntilOk};
+pub use compose::{AnyGenerator, Limit, Mix, Only, Reserve, Shared, Then};
 pub use final_reads::FinalReads;
 pub use mixed::{Kind, Mixed, MixedOptions};
 pub use pace::{Arrivals, Pace, Paced, TimeLimit};

@@ -1,8 +1,7 @@
 //! Reserving keys and values from a load. The load then never uses them, so that other requests, such as probes, can
 //! use them without leaving the range of keys and values that the load uses.
 
-/// What to reserve from a load: an unused key number or an unused value. Other crates cannot name this type, so they
-/// can neither call nor override `Load::reserve`.
+/// What to reserve from a load: an unused key number or an unused value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unused<'a> {
     /// The number in the name of the load's next key, or of its next group of keys.

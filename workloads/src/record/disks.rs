@@ -6,7 +6,7 @@
 use std::io::{BufRead, Read, Write};
 
 use anyhow::{Result, ensure};
-use nemesis::disk::internal::FileEvent;
+use nemesis::disk::FileEvent;
 use serde::{Deserialize, Serialize};
 
 use super::ring::Ring;
@@ -93,7 +93,7 @@ impl DiskRecord {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::disk::internal::FileChange;
+    use nemesis::disk::FileChange;
 
     use super::*;
 

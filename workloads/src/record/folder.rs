@@ -1,13 +1,11 @@
 //! The results directory: `store/<test>/<start time>/`, with the links `latest` and `current`.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::{Context, Result};
-use nemesis::cluster_file;
-use nemesis::control::Client;
+use nemesis::control::{Client, cluster_file};
 
 /// The environment variable that gives a run its [slot](Links::slot).
 pub(crate) const SLOT: &str = "ORDEAL_SLOT";

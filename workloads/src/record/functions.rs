@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
-use nemesis::internal::Function;
+use nemesis::fault::Function;
 use serde::{Deserialize, Serialize};
 
 use super::folder::write_whole;

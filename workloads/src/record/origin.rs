@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use nemesis::os::internal::confirm;
+use nemesis::os::confirm;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -260,7 +260,7 @@ pub(crate) fn confirm_programs(folder: &Path, programs: &str, consent: Consent) 
             "note: the bundle leaves out {} of the run's files, such as {}, so the result may differ. bundle.txt lists \
              them; put your own in their place",
             missing.len(),
-            nemesis::out::one_line(&run.join(&first.path).to_string_lossy())
+            nemesis::os::out::one_line(&run.join(&first.path).to_string_lossy())
         );
     }
     environments
@@ -285,7 +285,8 @@ fn provide_environment(run: &Path, place: &Path, original: &Path) -> Result<()> 
     if original.join("pyvenv.cfg").is_file() && stays_inside(run, place) {
         return symlink(original, &path).with_context(|| format!("cannot create {}", path.display()));
     }
-    let [list, path] = [requirements_of(&path), path].map(|it| crate::system::quoted(&it.to_string_lossy()));
+    let [list, path] =
+        [requirements_of(&path), path].map(|it| nemesis::os::shell::quoted(&it.to_string_lossy()));
     nemesis::complain!(
         "note: the bundle requires a virtual environment. Create it with: python3 -m venv {path} && {path}/bin/pip \
          install -r {list}"
@@ -325,7 +326,7 @@ fn require_consent(folder: &Path, programs: &str, consent: Consent) -> Result<()
     if matches!(consent, Consent::Flag(true)) || directory(folder).is_some() {
         return Ok(());
     }
-    let warning = nemesis::out::one_line(&format!(
+    let warning = nemesis::os::out::one_line(&format!(
         "{} may have come from elsewhere, and this command runs the programs that it names ({programs}) with your \
          permissions",
         folder.display()

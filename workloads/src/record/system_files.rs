@@ -160,7 +160,7 @@ pub(crate) fn with_packed_scripts(folder: &Path, command: &str) -> String {
     super::origin::packed_paths(folder)
         .iter()
         .fold(command.to_owned(), |command, (word, copy)| {
-            let copy = crate::system::quoted(&copy.to_string_lossy());
+            let copy = nemesis::os::shell::quoted(&copy.to_string_lossy());
             let forms = [format!("'{word}'"), format!("\"{word}\""), word.clone()];
             forms
                 .iter()

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use ::browser::{Browser, Key, Scheme, samples as kept};
 
-use super::samples::{self, Sample};
-use super::{html, junit, plot, summary};
+use super::plot;
+use super::samples::{self, Sample, html, junit, summary};
 
 fn write(folder: &Path, name: &str, page: &str) -> PathBuf {
     let path = folder.join(name);

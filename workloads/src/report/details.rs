@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::ReportInput;
 use super::exhibits::Exhibits;
 use super::log_digest::LogDigest;
 use super::onset::OnsetDetails;
+use crate::analysis::Diagnosis;
 use crate::analysis::exercise::DumpCheck;
-use crate::analysis::{Conduct, Diagnosis, diagnose};
 use crate::verdict::Assessment;
 
 #[derive(Debug, Default)]
 pub(crate) struct Details {
-    /// `None` if the report is built through the library API, in which case the assessment is derived from the input.
-    pub(crate) assessment: Option<Assessment>,
+    pub(crate) assessment: Assessment,
     /// For the workload `exercise`, whose input has no analysis.
     pub(crate) dumps: Option<DumpCheck>,
     pub(crate) diagnosis: Option<Diagnosis>,
@@ -41,29 +39,6 @@ pub(crate) struct FollowUp {
 }
 
 impl Details {
-    /// The details that can be derived without the nodes' logs.
-    pub(super) fn of(input: &ReportInput<'_>) -> Self {
-        let (history, run) = (input.history, input.run);
-        let analysis = input.analysis.filter(|_| run.cause.is_some());
-        let diagnose = |it: &checker::Analysis| {
-            diagnose(
-                history,
-                Some(&it.verdict),
-                &Conduct::of(history),
-                &run.anomalies,
-                &[],
-            )
-        };
-        Self {
-            diagnosis: analysis.and_then(diagnose),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn assessment(&self, input: &ReportInput<'_>) -> Assessment {
-        self.assessment.clone().unwrap_or_else(|| input.assessment())
-    }
-
     /// What to quote of a crashed node's log: the line that gives the reason, or else the last of `tail`.
     pub(crate) fn crash_quote(&self, node: &str, tail: &[String]) -> Option<String> {
         let fatal = self.logs.get(node).and_then(|log| log.fatal.as_ref());

@@ -18,7 +18,7 @@ use super::scale::{clock, duration, seconds};
 use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count, life};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::exercise::DumpCheck;
-use crate::analysis::{Cause, Conduct, Coverage, Violated, incidents};
+use crate::analysis::{Conduct, Coverage, Diagnosis, Violated, incidents};
 use crate::verdict::Grade;
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
@@ -66,14 +66,10 @@ pub(super) struct Section {
 const EXPLANATION: &str = "Explanation";
 
 impl Brief {
-    pub(crate) fn of(input: &ReportInput<'_>) -> Self {
-        Self::with(input, &Details::of(input))
-    }
-
     pub(crate) fn with(input: &ReportInput<'_>, details: &Details) -> Self {
-        let (run, assessment) = (input.run, details.assessment(input));
+        let (run, assessment) = (input.run, &details.assessment);
         let mut brief = Self {
-            outcome: RunOutcome::of(&assessment),
+            outcome: RunOutcome::of(assessment),
             grade: assessment.grade(),
             dumps: details.dumps,
             headline: String::new(),
@@ -111,10 +107,8 @@ impl Brief {
     /// the files that lost data in a power failure, since they may explain the violation.
     fn cause(&mut self, input: &ReportInput<'_>, details: &Details) {
         let diagnosis = details.diagnosis.as_ref();
-        // Omit the cause if it only repeats a diagnosis that could not determine one. A cause that differs from the
-        // diagnosis was supplied through the library API, so it is always shown.
-        let is_stated = |cause: &&Cause| diagnosis.is_none_or(|it| it.has_cause() || it.summary != **cause);
-        let cause = input.run.cause.iter().filter(is_stated);
+        // Omit the cause if it only repeats a diagnosis that could not determine one.
+        let cause = (input.run.cause.iter()).filter(|_| diagnosis.is_none_or(Diagnosis::has_cause));
         self.add("Cause", cause.map(|it| it.sentence.clone()));
         let Some(diagnosis) = diagnosis else { return };
         match diagnosis.proof_of_cause() {

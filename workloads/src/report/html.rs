@@ -19,16 +19,11 @@ const OPERATIONS_SHOWN: usize = 8;
 /// The report of a run as one HTML page.
 ///
 /// Its size grows with the faults, the nodes and the operations of the proof, not with the length of the history.
-#[must_use]
-pub fn html(input: &ReportInput<'_>) -> String {
-    html_with(input, &Details::of(input))
-}
-
-pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
+pub(crate) fn html(input: &ReportInput<'_>, details: &Details) -> String {
     let series = input.series();
     let proof = shown(input, details.diagnosis.as_ref());
     let overview = overview(input, &proof);
-    let outcome = RunOutcome::of(&details.assessment(input));
+    let outcome = RunOutcome::of(&details.assessment);
     let mut page = String::with_capacity(256 * 1024);
     let picture = proof::section(input, details, &proof);
     navigation(&mut page, input, outcome, !picture.is_empty());

@@ -17,12 +17,7 @@ use crate::verdict::Grade;
 /// GitLab and Jenkins count errors as failed tests, so in an invalid run, unknown results (usually because it stopped
 /// at its first violation) are `skipped` instead. GitLab shows an element's text but not its attributes, so the message
 /// is in both.
-#[must_use]
-pub fn junit(input: &ReportInput<'_>) -> String {
-    junit_with(input, &Brief::of(input))
-}
-
-pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
+pub(crate) fn junit(input: &ReportInput<'_>, brief: &Brief) -> String {
     let run = input.run;
     let mut cases = vec![verdict_case(input, brief)];
     cases.extend(run.anomalies.iter().map(|anomaly| Case {

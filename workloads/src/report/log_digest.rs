@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek};
 use checker::history::Nanos;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use nemesis::internal::RESTART_LINE;
+use nemesis::os::node_log::RESTART_LINE;
 
 use super::exceptions::{Exception, Exceptions, Handling};
 use super::log_line::{Severity, severity, template};

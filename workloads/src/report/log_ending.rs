@@ -3,7 +3,7 @@
 
 use jiff::SignedDuration;
 use jiff::tz::TimeZone;
-use nemesis::node::EndStatus;
+use nemesis::fault::node::EndStatus;
 
 use super::exceptions::{CHAINS, TRACEBACK};
 use super::log_line::{Severity, severity, template};

@@ -54,8 +54,7 @@ mod tests;
 use checker::history::{History, Nanos};
 use checker::{Analysis, Verdict};
 
-use crate::analysis::{Availability, Cause, anomaly_name};
-use crate::finding::Signature;
+use crate::analysis::{Availability, Cause};
 use crate::verdict::{Assessment, Doubt, DoubtKind, Validity};
 
 pub use crate::analysis::Finding;
@@ -65,10 +64,8 @@ pub(crate) use escape::{Escaped, markdown};
 pub(crate) use exhibits::{Captured, Exhibits};
 pub use figures::{Figure, Figures, figures};
 pub(crate) use headline::Brief;
-pub(crate) use html::html_with;
-pub use html::{html, plot};
-pub use junit::junit;
-pub(crate) use junit::{junit_of_one, junit_with};
+pub(crate) use html::{html, plot};
+pub(crate) use junit::{junit, junit_of_one};
 pub(crate) use log_digest::{LogDigest, Moments};
 pub(crate) use log_ending::{FAILURES, SURVIVED, log_ending};
 pub(crate) use log_leads::LogLead;
@@ -76,8 +73,7 @@ pub use logs::LogExcerpt;
 pub(crate) use onset::OnsetDetails;
 pub(crate) use shell::{STYLE, document, hash_source};
 pub(crate) use subject::Subject;
-pub use summary::summary;
-pub(crate) use summary::summary_with;
+pub(crate) use summary::summary;
 
 /// The setting that says which nodes have which role of the system file.
 pub(crate) const ROLES: &str = "roles";
@@ -227,25 +223,6 @@ enum Outcome {
 }
 
 impl ReportInput<'_> {
-    /// The worst verdict implied by the checker, the anomalies and the doubts: invalid, then unknown, then valid.
-    #[must_use]
-    pub fn outcome(&self) -> RunOutcome {
-        RunOutcome::of(&self.assessment())
-    }
-
-    /// Derives the assessment from this input alone, for reports that are built through the library API. Such input has
-    /// no known bugs, and its reasons for an inconclusive run are plain text, so they get the kind `Legacy`.
-    fn assessment(&self) -> Assessment {
-        let violation = counterexample::counterexample(self).map(|found| anomaly_name(found.anomaly));
-        let anomalies = self.run.anomalies.iter().map(|it| &it.kind);
-        let findings = violation
-            .iter()
-            .chain(anomalies)
-            .map(|it| Signature::new(it).into());
-        let doubts = self.run.doubts.iter().map(|it| DoubtKind::Legacy.because(it));
-        Assessment::new(findings.collect(), doubts.chain(undecided(self.analysis)))
-    }
-
     /// The time series of all operations.
     fn series(&self) -> series::Series {
         let last = |op: checker::history::Operation<'_>| op.completed_at().unwrap_or(op.invoked_at()).0;

@@ -239,7 +239,7 @@ fn cycle(found: &Counterexample, operations: &[ProofOperation]) -> String {
 mod tests {
     use checker::generate::{Bug, Simulation, Values, seeds};
 
-    use super::super::{html, samples};
+    use super::super::samples;
 
     #[test]
     fn every_stale_read_is_reached_by_an_arrow() {
@@ -293,6 +293,9 @@ mod tests {
                 .any(|arrow| (arrow.from, arrow.to) == (operations[2].id, operations[3].id))
         );
         input.analysis = Some(&analysis);
-        assert_eq!(html(&input).matches("<path class=\"edge\"").count(), arrows.len());
+        assert_eq!(
+            samples::html(&input).matches("<path class=\"edge\"").count(),
+            arrows.len()
+        );
     }
 }

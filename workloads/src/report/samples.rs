@@ -10,9 +10,14 @@ use checker::{
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::analysis::{Availability, Cause};
+use crate::analysis::{Availability, Cause, Conduct, anomaly_name, diagnose};
+use crate::finding::Signature;
+use crate::verdict::{Assessment, DoubtKind};
 
-use super::{FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, Role, RunInfo};
+use super::{
+    Brief, Details, FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, Role, RunInfo,
+    RunOutcome,
+};
 
 pub(super) const MS: u64 = 1_000_000;
 pub(super) const SECOND: u64 = 1000 * MS;
@@ -460,4 +465,61 @@ fn events(plan: Vec<Planned>) -> History {
         ..event
     });
     History::from_events(header, events.collect()).expect("a well-formed history")
+}
+
+impl ReportInput<'_> {
+    pub(super) fn outcome(&self) -> RunOutcome {
+        RunOutcome::of(&self.assessment())
+    }
+
+    pub(super) fn assessment(&self) -> Assessment {
+        let violation = super::counterexample::counterexample(self).map(|found| anomaly_name(found.anomaly));
+        let anomalies = self.run.anomalies.iter().map(|it| &it.kind);
+        let findings = violation
+            .iter()
+            .chain(anomalies)
+            .map(|it| Signature::new(it).into());
+        let doubts = self.run.doubts.iter().map(|it| DoubtKind::Legacy.because(it));
+        Assessment::new(findings.collect(), doubts.chain(super::undecided(self.analysis)))
+    }
+}
+
+impl Details {
+    /// The details that can be derived without the nodes' logs.
+    pub(super) fn of(input: &ReportInput<'_>) -> Self {
+        let (history, run) = (input.history, input.run);
+        let analysis = input.analysis.filter(|_| run.cause.is_some());
+        let diagnose = |it: &Analysis| {
+            diagnose(
+                history,
+                Some(&it.verdict),
+                &Conduct::of(history),
+                &run.anomalies,
+                &[],
+            )
+        };
+        Self {
+            diagnosis: analysis.and_then(diagnose),
+            assessment: input.assessment(),
+            ..Self::default()
+        }
+    }
+}
+
+impl Brief {
+    pub(super) fn of(input: &ReportInput<'_>) -> Self {
+        Self::with(input, &Details::of(input))
+    }
+}
+
+pub(super) fn html(input: &ReportInput<'_>) -> String {
+    super::html(input, &Details::of(input))
+}
+
+pub(super) fn junit(input: &ReportInput<'_>) -> String {
+    super::junit(input, &Brief::of(input))
+}
+
+pub(super) fn summary(input: &ReportInput<'_>) -> String {
+    super::summary(input, &Brief::of(input))
 }

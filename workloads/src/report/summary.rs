@@ -13,12 +13,7 @@ use crate::analysis::Coverage;
 const ROWS: usize = 20;
 
 /// The run in Markdown as GitHub and GitLab render it.
-#[must_use]
-pub fn summary(input: &ReportInput<'_>) -> String {
-    summary_with(input, &Brief::of(input))
-}
-
-pub(crate) fn summary_with(input: &ReportInput<'_>, brief: &Brief) -> String {
+pub(crate) fn summary(input: &ReportInput<'_>, brief: &Brief) -> String {
     let run = input.run;
     let series = input.series();
     let mut text = verdict(brief, &run.name);

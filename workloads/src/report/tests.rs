@@ -7,8 +7,8 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::counterexample::{Look, ProofOperation, reach};
-use super::samples::{self, MS, Sample};
-use super::{Brief, ReportInput, RunInfo, RunOutcome, html, junit, lanes, plot, summary};
+use super::samples::{self, MS, Sample, html, junit, summary};
+use super::{Brief, ReportInput, RunInfo, RunOutcome, lanes, plot};
 
 fn each() -> [(Sample, RunOutcome); 4] {
     [
@@ -182,7 +182,7 @@ fn verdict_ends_with_the_next_command_and_a_known_bug_is_skipped() {
     details.follow_up.known = Some("reported".into());
     let mut assessment = input.assessment();
     assessment.findings[0].known = Some("reported".into());
-    details.assessment = Some(assessment);
+    details.assessment = assessment;
     let brief = Brief::with(&input, &details);
     assert_eq!(
         brief.lines()[7..],
@@ -192,7 +192,7 @@ fn verdict_ends_with_the_next_command_and_a_known_bug_is_skipped() {
             "reproduce with: replay"
         ]
     );
-    let xml = super::junit_with(&input, &brief);
+    let xml = super::junit(&input, &brief);
     assert!(xml.contains("<skipped") && !xml.contains("<failure"), "{xml}");
 }
 

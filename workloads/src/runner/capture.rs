@@ -11,8 +11,7 @@ use std::time::Instant;
 
 use anyhow::{Result, bail};
 use checker::history::Nanos;
-use nemesis::lab::Lab;
-use nemesis::lab::internal::{TappedPacket, tap};
+use nemesis::backend::lab::{Lab, TappedPacket};
 use parking_lot::Mutex;
 
 use super::recording::Recording;
@@ -46,7 +45,7 @@ impl Run<'_> {
             dir: self.dir.path().to_owned(),
             keep,
             recorder: recording.recorder.clone(),
-            nodes: nodes.zip((0..).map(nemesis::lab::address_of)).collect(),
+            nodes: nodes.zip((0..).map(nemesis::backend::lab::address_of)).collect(),
             protos: self.config.system.protos(),
             packets: lab.and_then(|lab| record_packets(&lab, recording)),
         }
@@ -69,7 +68,7 @@ fn record_packets(lab: &Lab, recording: &Recording) -> Option<Arc<Mutex<Ring<Pac
         });
     };
     recording.freeze_at_violation(ring.clone());
-    tap(lab, Box::new(observer)).then_some(ring)
+    lab.tap(Box::new(observer)).then_some(ring)
 }
 
 impl Drop for Capture {
@@ -133,7 +132,7 @@ pub(super) fn exhibits(
     details: &Details,
     signals: Option<&Signals>,
 ) -> Exhibits {
-    let validity = details.assessment(input).validity();
+    let validity = details.assessment.validity();
     for name in [traffic::FILE, responses::FILE] {
         settle(dir, name, validity != Validity::Valid);
     }

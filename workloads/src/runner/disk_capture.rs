@@ -9,7 +9,6 @@ use std::sync::Arc;
 use anyhow::Result;
 use checker::Verdict;
 use checker::history::{Nanos, OpId};
-use nemesis::lab::internal::watch_files;
 use parking_lot::Mutex;
 
 use super::Run;
@@ -46,7 +45,7 @@ impl Run<'_> {
                 let at_ns = zero.elapsed().as_nanos() as u64;
                 ring.push(DiskEvent { at_ns, node, file });
             };
-            watch_files(&lab, &name.parse().ok()?, Box::new(observer))?;
+            lab.watch_files(&name.parse().ok()?, Box::new(observer))?;
         }
         recording.freeze_at_violation(ring.clone());
         Some(DiskCapture {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use nemesis::backend::DiskTrap;
-use nemesis::effect::Effect;
+use nemesis::backend::lab::{ExchangeTrap, Replies};
+use nemesis::fault::effect::Effect;
 use nemesis::fault::{Event, Trigger};
-use nemesis::lab::internal::{ExchangeTrap, Replies, replies};
 use nemesis::{FaultKind, FaultPlan, Nemesis, NodeId, Target};
 use parking_lot::Mutex;
 use regex_lite::Regex;
@@ -24,7 +24,7 @@ use crate::cluster::{Cluster, LeaderProber, Member};
 use crate::config::hold::Hold;
 use crate::config::storm;
 use crate::record::recorder::Recorder;
-use crate::system::{Deployment, System, SystemSpec};
+use crate::system::{Deployment, System};
 
 /// How often logs are read.
 const READ_EVERY: Duration = Duration::from_millis(2);
@@ -148,7 +148,7 @@ pub(super) struct Events {
 impl Events {
     pub(super) fn new(
         cluster: &Cluster,
-        system: &SystemSpec,
+        system: &System,
         client: &Client,
         observer: Arc<Observer>,
         recorder: Arc<Recorder>,
@@ -156,7 +156,7 @@ impl Events {
         let ready_probe = |member: &Member| cluster.with_ready_port(system, &member.id).into_owned();
         let switch = cluster
             .lab()
-            .and_then(|lab| Some((replies(&lab)?, lab.nodes().to_vec())));
+            .and_then(|lab| Some((lab.replies()?, lab.nodes().to_vec())));
         let counter = |node: NodeId| {
             let (switch, nodes) = switch.as_ref()?;
             let port = nodes.iter().position(|it| *it == node)?;

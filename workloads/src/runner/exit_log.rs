@@ -5,8 +5,8 @@ use std::io::{Cursor, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use checker::history::Nanos;
-use nemesis::internal::RESTART_LINE;
-use nemesis::node::EndStatus;
+use nemesis::fault::node::EndStatus;
+use nemesis::os::node_log::RESTART_LINE;
 use regex_lite::Regex;
 
 use crate::finding::{Death, EARLIER_ERROR};

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use checker::history::Nanos;
-use nemesis::internal::Record;
-use nemesis::internal::{detect_panics, is_forced_stop};
-use nemesis::{FaultId, Nemesis, NodeId};
+use nemesis::{FaultId, Nemesis, NodeId, Record, is_forced_stop};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -63,11 +61,9 @@ impl Watch {
         let log_of =
             move |node: &NodeId| ExitLog::read(members.iter().find(|it| it.id == *node)?.log.as_ref()?);
         let read = log_of.clone();
-        detect_panics(nemesis, move |node, status| {
-            read(node).is_some_and(|log| log.has_panicked(status))
-        });
+        nemesis.detect_panics(move |node, status| read(node).is_some_and(|log| log.has_panicked(status)));
         let watch = self.clone();
-        nemesis::internal::observe(nemesis, move |record| watch.notice(record, &log_of));
+        nemesis.observe(move |record| watch.notice(record, &log_of));
         let recorder = self.recorder.clone();
         nemesis.observe_losses(move |node, files, unmodelled| {
             let loss = DiskLoss::new(node, files, unmodelled, recorder.instant(Nanos(0)));

@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use checker::history::Nanos;
 use nemesis::Nemesis;
-use nemesis::lab::Lab;
-use nemesis::lab::internal::{log_disk_calls, logged_disk_calls, run_in_node};
+use nemesis::backend::lab::Lab;
 use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
@@ -32,7 +31,7 @@ impl Inspector {
     /// `None` outside a guest. Every simulated run has an inspector, since adding one later would change the run.
     pub(super) fn start(cluster: &Cluster, recorder: &Arc<Recorder>, run: &Path) -> Option<Self> {
         let inspector = guest::is_inside().then(|| Self {
-            lab: cluster.lab().inspect(log_disk_calls),
+            lab: cluster.lab().inspect(Lab::log_disk_calls),
             nemesis: cluster.nemesis.clone(),
             recorder: recorder.clone(),
             run: run.to_owned(),
@@ -49,10 +48,10 @@ impl Inspector {
             format!(
                 "{:.6} {}\n",
                 (at - zero).as_secs_f64(),
-                nemesis::out::one_line(&call)
+                nemesis::os::out::one_line(&call)
             )
         };
-        for (node, calls) in self.lab.iter().flat_map(logged_disk_calls) {
+        for (node, calls) in self.lab.iter().flat_map(Lab::logged_disk_calls) {
             let text = String::from_iter(calls.into_iter().map(line));
             std::fs::write(self.run.join(node.as_str()).join(DISK_CALLS), text)?;
         }
@@ -87,7 +86,7 @@ impl Inspector {
                 "-c",
                 &format!("exec 2>&1\n{script}"),
             ]);
-            let done = run_in_node(lab, node, command.env("PATH", &stop.path))?;
+            let done = lab.run_in_node(node, command.env("PATH", &stop.path))?;
             nemesis::say!(
                 "--- {node} ({})\n{}",
                 done.status,

@@ -112,7 +112,7 @@ impl Poller {
         let claim = LeaderClaim {
             node: node.to_string(),
             at_ns: self.recorder.now().0,
-            response: nemesis::out::one_line(report.response.trim())
+            response: nemesis::os::out::one_line(report.response.trim())
                 .chars()
                 .take(QUOTED)
                 .collect(),

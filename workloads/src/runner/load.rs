@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use nemesis::fault::HoldPoint;
-use nemesis::internal::traced_functions;
 use nemesis::plan::FaultPlan;
 
 use super::driver::Driver;
@@ -197,7 +196,7 @@ impl Run<'_> {
             HoldPoint::Function { name } => Some(name),
             _ => None,
         });
-        let traced = tokio::task::block_in_place(|| traced_functions(&self.cluster.nemesis.lock()));
+        let traced = tokio::task::block_in_place(|| self.cluster.nemesis.lock().traced_functions());
         let coverage = FunctionCoverage::new(pattern, traced, &held.collect());
         nemesis::say!("  functions: {}", coverage.line());
         if let Err(error) = coverage.write(self.dir.path()) {

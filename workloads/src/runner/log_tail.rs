@@ -43,7 +43,7 @@ impl LogTail {
         let bytes = std::mem::take(&mut self.partial);
         let line = String::from_utf8_lossy(&bytes);
         // A trigger must not match what Ordeal itself wrote.
-        let line = line.replace(nemesis::internal::RESTART_LINE, "");
+        let line = line.replace(nemesis::os::node_log::RESTART_LINE, "");
         let mut pieces = line.trim_end_matches(['\r', '\n']).split("\x1b[");
         let first = pieces.next();
         let rest = pieces.map(|piece| piece.split_once('m').map_or(piece, |(_, text)| text));

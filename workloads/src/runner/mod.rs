@@ -69,8 +69,8 @@ use crate::analysis::Note;
 use crate::client::Client;
 use crate::cluster::kubernetes::Link;
 use crate::cluster::{Cluster, Member, Provisioner, StartPlan};
+use crate::config::Settings;
 use crate::config::schedule::Schedule;
-use crate::config::{RunConfig, RunOptions, Settings};
 use crate::record::disks::DiskRecord;
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::program_copy;
@@ -85,8 +85,7 @@ use recording::Recording;
 use signals::Signals;
 use workers::Workers;
 
-pub(crate) use analyze::analyze_with;
-pub use analyze::{analyze, last_line};
+pub(crate) use analyze::analyze;
 pub(crate) use simulated::{guest_inputs, run_to_stop};
 
 /// How long a node may go without a successful final read. The final reads as a whole get this long, or as long as the
@@ -100,23 +99,6 @@ const READY_AGAIN: Duration = Duration::from_secs(5);
 const BRIEF: Duration = Duration::from_millis(300);
 /// The highest rate, in operations per second, that [`LEAST_SHARE`] is applied to. A system may not reach a higher one.
 const GREATEST_RATE: f64 = 2500.0;
-
-/// Runs a test, and returns its exit code: 0 valid, 1 invalid, 2 unknown.
-///
-/// # Errors
-/// When the cluster could not be started, or the harness failed. There is no verdict then.
-pub fn run(config: &RunConfig) -> Result<u8> {
-    run_with(config, &RunOptions::default())
-}
-
-/// Like [`run`], with further options. A program that injects faults over ssh must call
-/// [`nemesis::watchdog::serve_if_watchdog`] at the start of its `main`.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
-    execute(&Settings::from_released(config, options)?)
-}
 
 /// See [`run`].
 pub(crate) fn execute(config: &Settings) -> Result<u8> {

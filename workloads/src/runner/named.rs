@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use nemesis::effect::ProcessChange;
-use nemesis::internal::Applied;
-use nemesis::{FaultKind, FaultSpec, NodeId};
+use nemesis::fault::effect::ProcessChange;
+use nemesis::{Applied, FaultKind, FaultSpec, NodeId};
 
 use crate::config::Settings;
 use crate::config::schedule::{Schedule, Turn, changes_version};
@@ -96,7 +95,7 @@ impl<'a> NamedFaults<'a> {
                 .filter(|step| step.fault == *fault)
                 .count()
                 .max(1),
-            None => self.config.nodes * self.config.system.deployment.upgrades.len(),
+            None => self.config.nodes * self.config.system.node.upgrades.len(),
         }
     }
 
@@ -143,7 +142,7 @@ impl<'a> NamedFaults<'a> {
     fn programs(&self) -> String {
         let system = &self.config.system;
         let each = self.versions.iter().map(|(node, version)| {
-            let upgrade = system.deployment.upgrades.iter().take(*version).next_back();
+            let upgrade = system.node.upgrades.iter().take(*version).next_back();
             let program = upgrade.map_or_else(|| system.program(), |word| system.fill_program(word));
             format!("{node} runs {}", program.display())
         });
@@ -153,7 +152,7 @@ impl<'a> NamedFaults<'a> {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::effect::Effect;
+    use nemesis::fault::effect::Effect;
     use rand::SeedableRng;
 
     use super::*;
@@ -169,11 +168,10 @@ mod tests {
         std::fs::write(&file, system).expect("written");
         let settings = |flags: &str| {
             let line = format!(
-                "workloads --nodes 3 --seed 1 --time-limit 5s --system {} {flags}",
+                "--nodes 3 --seed 1 --time-limit 5s --system {} {flags}",
                 file.display()
             );
-            let (cli, options) = crate::cli::parse(line.split_whitespace()).expect("valid flags");
-            Settings::new(&cli.run, &options).expect("consistent")
+            Settings::typed(&line).expect("consistent")
         };
         let config = settings(&format!(
             "--nemesis {}",
@@ -189,7 +187,7 @@ mod tests {
             }
             let mut rng = rand::rngs::ChaCha8Rng::seed_from_u64(1);
             let (effect, description) =
-                Effect::of(&(&fault).into(), &nodes, nodes.first(), &mut rng).expect("it fits");
+                Effect::resolve(&fault.kind, &nodes, nodes.first(), &mut rng).expect("it fits");
             let applied = Applied {
                 id: nemesis::FaultId(1),
                 fault: fault.clone(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checker::history::{History, Nanos};
-use nemesis::internal::Record;
+use nemesis::Record;
 use tokio::task::JoinHandle;
 
 use super::log_tail::LogTail;

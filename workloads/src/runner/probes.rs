@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nemesis::Nemesis;
-use nemesis::internal::restart_unresponsive;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -29,8 +28,7 @@ pub(super) fn watch(cluster: &Cluster, recorder: &Arc<Recorder>, faults: &Watch)
                     break why;
                 }
                 let (locked, node) = (nemesis.clone(), probe.node.clone());
-                let restart =
-                    tokio::task::spawn_blocking(move || restart_unresponsive(&mut locked.lock(), &node));
+                let restart = tokio::task::spawn_blocking(move || locked.lock().restart_unresponsive(&node));
                 if let Ok(Err(error)) = restart.await {
                     tracing::warn!(%error, "cannot restart a node whose liveness probe fails");
                 }
@@ -50,7 +48,7 @@ pub(super) fn watch(cluster: &Cluster, recorder: &Arc<Recorder>, faults: &Watch)
 /// Waits until the probe has failed for its whole time limit without any fault. Returns its last error.
 async fn await_failure(probe: &LivenessProbe, nemesis: &Mutex<Nemesis>) -> String {
     // The lock is taken for long only while a fault is applied or undone.
-    let calm = || nemesis::internal::faults_if_calm(&*nemesis.try_lock_for(Duration::from_millis(20))?);
+    let calm = || nemesis.try_lock_for(Duration::from_millis(20))?.faults_if_calm();
     let mut failing = None;
     loop {
         tokio::time::sleep(PAUSE).await;

@@ -172,7 +172,7 @@ impl Live {
     pub fn say(&self, line: &str) {
         match &self.inner.lock().screen {
             Some(screen) => {
-                let _ = screen.lines.println(nemesis::out::inert(line));
+                let _ = screen.lines.println(nemesis::os::out::inert(line));
             }
             None => nemesis::say!("{line}"),
         }
@@ -233,8 +233,10 @@ impl Live {
             Some(screen) => {
                 screen.progress.set_position(elapsed.as_millis() as u64);
                 screen.progress.set_message(line);
-                screen.faults.set_message(nemesis::out::one_line(&faults));
-                screen.verdict.set_message(nemesis::out::one_line(&inner.verdict));
+                screen.faults.set_message(nemesis::os::out::one_line(&faults));
+                screen
+                    .verdict
+                    .set_message(nemesis::os::out::one_line(&inner.verdict));
             }
             None => nemesis::say!("{}{line}  [{faults}]  {}", guest::progress_mark(), inner.verdict),
         }

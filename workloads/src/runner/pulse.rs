@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use nemesis::lab::internal::take_overload;
+use nemesis::backend::take_overload;
 use tokio::sync::watch;
 
 use super::progress::{Live, Tally};

@@ -161,9 +161,7 @@ mod tests {
 
     #[test]
     fn worker_does_not_wait_for_ever_if_the_clock_goes_back() {
-        let (cli, options) =
-            crate::cli::parse("workloads --workload register --seed 1".split(' ')).expect("flags");
-        let load = Settings::new(&cli.run, &options)
+        let load = Settings::typed("--workload register --seed 1")
             .expect("consistent")
             .load()
             .expect("a load");
@@ -189,9 +187,7 @@ mod tests {
 
     #[test]
     fn a_node_that_returns_is_read_until_it_has_shown_every_recent_key() {
-        let (cli, options) =
-            crate::cli::parse("workloads --workload register --seed 1".split(' ')).expect("flags");
-        let load = Settings::new(&cli.run, &options)
+        let load = Settings::typed("--workload register --seed 1")
             .expect("consistent")
             .load()
             .expect("a load");

@@ -7,7 +7,7 @@
 
 use std::cell::Cell;
 
-use nemesis::punctual::{be_patient, be_punctual};
+use nemesis::os::scheduling::{be_patient, be_punctual};
 
 /// This many operations without a wait count as a burst. A paced load that catches up after a short stall has fewer.
 const IN_A_ROW: u64 = 1000;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use nemesis::NodeId;
-use nemesis::effect::Effect;
+use nemesis::fault::effect::Effect;
 
 /// A set of nodes, by their index in the cluster.
 pub(super) type Nodes = BTreeSet<usize>;
@@ -70,7 +70,9 @@ mod tests {
             let effect = |json: &&str| {
                 let fault = serde_json::from_str(json).expect("a fault");
                 let mut rng = rand::rngs::ChaCha12Rng::seed_from_u64(1);
-                Effect::of(&fault, &nodes, None, &mut rng).expect("it fits").0
+                Effect::resolve(&fault, &nodes, None, &mut rng)
+                    .expect("it fits")
+                    .0
             };
             let effects: Vec<Effect> = faults.iter().map(effect).collect();
             let side = quorum_side(&nodes, &effects.iter().collect::<Vec<_>>());

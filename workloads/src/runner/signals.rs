@@ -33,7 +33,7 @@ impl TerminationSignals {
     /// # Errors
     /// When signals cannot be caught.
     pub(crate) fn hear() -> Result<Self> {
-        let is_ignored = nemesis::signals::is_ignored(Signal::SIGHUP);
+        let is_ignored = nemesis::os::signals::is_ignored(Signal::SIGHUP);
         let hangup = (!is_ignored).then(|| signal(SignalKind::hangup())).transpose();
         Ok(Self {
             interrupt: signal(SignalKind::interrupt()).context("cannot catch Ctrl-C")?,

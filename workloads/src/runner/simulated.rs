@@ -14,7 +14,7 @@ use crate::config::Settings;
 use crate::record::folder::RunDir;
 use crate::record::recorder::Recorder;
 use crate::simulation::{Guest, Inputs, Record, Simulation};
-use crate::system::SystemSpec;
+use crate::system::System;
 
 pub(super) fn run(config: &Settings, options: &Simulation) -> Result<u8> {
     let (dir, _) = record(config, options)?;
@@ -80,7 +80,7 @@ fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<Str
 }
 
 /// What a guest needs to start `system`, which the user gave as `name`.
-pub(crate) fn guest_inputs(system: &SystemSpec, name: &str, bug: Option<&str>) -> Result<Inputs> {
+pub(crate) fn guest_inputs(system: &System, name: &str, bug: Option<&str>) -> Result<Inputs> {
     const DRIVERS: &str = "ordeal-drivers";
     let (binary, suffix) = (Binary::of(system, bug)?, bug.map_or("", |_| "-planted"));
     let node = system

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use nemesis::NodeId;
-use nemesis::internal::Applied;
+use nemesis::{Applied, NodeId};
 
 use super::observer::{Claim, Observer};
 use super::sides::{Nodes, quorum_side};

@@ -10,19 +10,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use checker::history::{Nanos, ProcessId};
-use nemesis::punctual::be_punctual;
+use nemesis::os::scheduling::be_punctual;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::attempts;
 use super::backoff::Backoff;
 use super::observer::Observer;
 use super::progress::Tally;
-use super::scheduling;
 use super::signals::Signals;
 use super::steering::Steering;
 use super::timer::AlarmClock;
+use super::{attempts, scheduling};
 use crate::analysis::is_mutation;
 use crate::client::{Client, Router};
 use crate::generator::{Context, Generator, Invocation, Next};

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use checker::history::{Event, EventKind, Header, Process, ProcessId};
 use checker::{CheckOptions, Monitor, Status};
 use hdrhistogram::Histogram;
-use nemesis::internal::Record;
+use nemesis::Record;
 use serde::Serialize;
 
 use crate::analysis::{Entry, FaultLog, Note};

@@ -67,11 +67,6 @@ pub(super) fn query(text: &str) -> Query {
     form_urlencoded::parse(text.as_bytes())
         .map(|(name, value)| (name.into_owned(), value.trim().to_owned()))
         .filter(|(_, value)| !value.is_empty())
-        .map(|(name, value)| match (&*name, &*value) {
-            // Old bookmarks may still say `illegal`, as an earlier release did.
-            ("verdict", "illegal") => (name, "invalid".to_owned()),
-            _ => (name, value),
-        })
         .collect()
 }
 

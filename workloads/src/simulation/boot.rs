@@ -22,12 +22,11 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
 use sha2::{Digest, Sha256};
 
-use super::IN_GUEST;
 use super::guest::{EXCHANGE, EXIT_CODE, HEARTBEAT, LATENCY, PROGRESS, STDERR, STDOUT, STOP, STOPPED};
 use super::init::{COPY_EVERY, INPUTS_FD, MOUNTS_FD, passed};
 use super::inputs::{Inputs, SEARCH_PATHS};
 use super::options::Simulation;
-use super::spin;
+use super::{IN_GUEST, spin};
 
 const KERNEL: &str = "ordeal-linux";
 const KERNEL_LOG: &str = "guest/kernel.log";
@@ -159,7 +158,7 @@ impl Guest<'_> {
             setrlimit(Resource::RLIMIT_NOFILE, most_files, most_files)?;
             // The kernel and the guest's processes take turns. That is fastest on one core, and without preemption.
             let _ = core.map(|core| sched_setaffinity(Pid::from_raw(0), &core));
-            nemesis::punctual::be_patient();
+            nemesis::os::scheduling::be_patient();
             Ok(())
         };
         // SAFETY: the closure only makes system calls. It allocates nothing and takes no lock.

@@ -7,8 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use nemesis::lab::Lab;
-use nemesis::lab::internal::set_link_latency;
+use nemesis::backend::lab::Lab;
 use nix::time::{ClockId, clock_gettime};
 
 use super::AFTER_EXEC;
@@ -105,7 +104,7 @@ pub(crate) fn start_latency(lab: Option<&Lab>) {
         .unwrap_or(0_u64);
     request(Request::DiskLatency, micros as usize, 0);
     if let Some(lab) = lab {
-        set_link_latency(lab, micros);
+        lab.set_link_latency(micros);
     }
 }
 

@@ -171,5 +171,5 @@ fn set_up(order: &Order) -> Result<()> {
     fs::write("/proc/sys/vm/overcommit_memory", "1")?;
     fs::write("/proc/sys/kernel/hostname", "guest")?;
     setrlimit(Resource::RLIMIT_NOFILE, 1 << 16, 1 << 16)?;
-    Ok(nemesis::lab::internal::loopback_up()?)
+    Ok(nemesis::backend::lab::loopback_up()?)
 }

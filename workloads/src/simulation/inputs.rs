@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::FaultPlan;
-use nemesis::internal::path_folders;
+use nemesis::os::search_path::path_folders;
 use regex_lite::{NoExpand, Regex};
 
 use super::guest::{LATENCY, MARK};
 use super::init::{BIN, Order, PLAN, STORE, TEMPORARY};
 use crate::record::system_files::SystemFiles;
-use crate::system::{SystemSpec, shipped_text};
+use crate::system::{System, shipped_text};
 
 const SYSTEM: &str = "/run/ordeal/system";
 const STANDARD_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -39,7 +39,7 @@ pub(crate) struct Inputs {
 
 impl Inputs {
     /// `programs` are Ordeal's other programs that the run needs, by name.
-    pub(crate) fn new(system: &SystemSpec, name: &str, programs: Vec<(String, PathBuf)>) -> Result<Self> {
+    pub(crate) fn new(system: &System, name: &str, programs: Vec<(String, PathBuf)>) -> Result<Self> {
         let mut inputs = Self {
             given_name: name.to_owned(),
             ..Self::default()

@@ -178,7 +178,7 @@ impl fmt::Display for Divergence {
         let [old, new] = self
             .events
             .each_ref()
-            .map(|it| nemesis::out::one_line(it.as_deref().unwrap_or("(the end)")));
+            .map(|it| nemesis::os::out::one_line(it.as_deref().unwrap_or("(the end)")));
         write!(
             f,
             "line {} of the history differs:\n    before: {old:.200}\n    now:    {new:.200}",

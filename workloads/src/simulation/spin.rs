@@ -13,7 +13,7 @@ fn events(log: &str) -> impl Iterator<Item = (&str, String)> {
             ("-", program) => format!("`{program}`"),
             (node, program) => format!("`{program}` on {node}"),
         };
-        Some((event, nemesis::out::one_line(&name)))
+        Some((event, nemesis::os::out::one_line(&name)))
     })
 }
 

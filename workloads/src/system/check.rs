@@ -3,9 +3,9 @@
 mod deployment;
 mod startup;
 
-use nemesis::lab::MAX_NODES;
-use nemesis::plan::{FAULT_NAMES, faults_named};
-use nemesis::requests::Requests;
+use nemesis::backend::admin::Requests;
+use nemesis::backend::lab::MAX_NODES;
+use nemesis::plan::{FAULT_NAMES, specs_named};
 
 use super::names::{NATIVE_OPERATIONS, OPERATIONS, is_built_in};
 use super::operation::{CallTemplate, Operation, REQUEST};
@@ -59,13 +59,13 @@ const MEMBER_PLACEHOLDERS: &[&str] = &[
 const REQUEST_PLACEHOLDERS: &[&str] = &["url", "node", "node_url", "address"];
 
 /// Checks `[replica]`.
-pub(super) fn check_replica(system: &System, replica: &Operation, is_program: bool) -> Result<(), Problem> {
+pub(super) fn check_replica(system: &System, replica: &Operation) -> Result<(), Problem> {
     let rules = replica.steps.iter().flat_map(|step| &step.rules);
     let mut rules = rules
         .filter(|rule| rule.outcome == super::OutcomeKind::Ok)
         .peekable();
     let is_whole = |rule: &Rule| rule.rev.is_some() && (rule.value.is_some() || rule.missing);
-    let message = if is_program {
+    let message = if system.driver.is_program() {
         "the client program does this: remove the table, and list `replica` in [client]"
     } else if system.state.is_some() {
         "[state] compares the replicas too: remove one of the two tables"
@@ -78,13 +78,9 @@ pub(super) fn check_replica(system: &System, replica: &Operation, is_program: bo
     Err(Problem::new("replica", "", message))
 }
 
-/// Checks the whole system. If it `has_workloads` of its own, its operations may have any name.
-pub(super) fn check(
-    system: &System,
-    deployment: &Deployment,
-    is_program: bool,
-    has_workloads: bool,
-) -> Result<(), Problem> {
+/// Checks the whole system. If it has workloads of its own, its operations may have any name.
+pub(super) fn check(system: &System) -> Result<(), Problem> {
+    let (deployment, has_workloads) = (&system.deployment, !system.workloads.is_empty());
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if system.name.is_empty() || !system.name.chars().all(plain) {
         return Err(Problem::new(
@@ -94,7 +90,7 @@ pub(super) fn check(
         ));
     }
     let is_unknown =
-        |name: &&String| faults_named(name).is_none() && deployment.faults_named(name, MAX_NODES).is_none();
+        |name: &&String| specs_named(name).is_none() && deployment.faults_named(name, MAX_NODES).is_none();
     if let Some(unknown) = system.faults.iter().find(is_unknown) {
         let meant =
             nearest(unknown, FAULT_NAMES).map_or(String::new(), |meant| format!("; did you mean `{meant}`?"));
@@ -107,13 +103,13 @@ pub(super) fn check(
         return Err(Problem::new("login", field, flaw));
     }
     let params: Vec<&str> = system.params.keys().map(String::as_str).collect();
-    let of_nodes = deployment::placeholders(deployment);
+    let of_nodes = deployment::placeholders(system);
     let of_nodes: Vec<&str> = of_nodes.iter().map(String::as_str).collect();
     let defined = [&params[..], &of_nodes].concat();
     check_node(system, deployment, &defined)?;
     startup::check(system, deployment, &defined)?;
     deployment::check(system, deployment, &params, &of_nodes)?;
-    if !is_program {
+    if !system.driver.is_program() {
         check_ready(system, &params)?;
     }
     if let Some(state) = &system.state {
@@ -226,7 +222,7 @@ fn check_node(system: &System, deployment: &Deployment, params: &[&str]) -> Resu
     if node.command.is_empty() && deployment.roles.values().all(|role| role.command.is_empty()) {
         return Err(Problem::new("node", "command", "`command` must name a program"));
     }
-    if node.port == 0 && system.driver != DriverKind::StdinJson {
+    if node.first_port() == 0 && system.driver != DriverKind::StdinJson {
         return Err(Problem::new(
             "node",
             "",
@@ -329,16 +325,16 @@ fn check_operation(
             .filter(is_field)
             .collect();
         let allowed = [&captured[..], OPERATION_PLACEHOLDERS, special, &fields].concat();
-        match (&step.stream, driver) {
-            (Some(_), DriverKind::Http | DriverKind::Https) if name == "watch" => {}
-            (Some(_), DriverKind::Http | DriverKind::Https) => {
+        match (&step.stream, driver.is_native()) {
+            (Some(_), false) if name == "watch" => {}
+            (Some(_), false) => {
                 return Err(Problem::new(
                     section,
                     "stream",
                     "`stream` is for [operation.watch] only",
                 ));
             }
-            (Some(_), _) => {
+            (Some(_), true) => {
                 let message = "`stream` needs the http or https driver; native clients cannot watch";
                 return Err(Problem::new(section, "stream", message));
             }
@@ -376,20 +372,19 @@ fn check_call(
 ) -> Result<(), Problem> {
     match (driver, call) {
         (DriverKind::StdinJson, _) if !section.starts_with("operation") => {}
-        _ if call.is_rpc() => {}
-        (driver, CallTemplate::Command(_)) if driver.speaks_http() => {
+        (_, CallTemplate::Rpc { .. }) => {}
+        (driver, CallTemplate::Command(_)) if !driver.is_native() => {
             let message = "`command` is for native clients, but this system's driver is HTTP: use `path`";
             return Err(Problem::new(section, "command", message));
         }
-        (driver, CallTemplate::Http { path, .. }) if driver.speaks_http() && !path.may_begin_with('/') => {
+        (driver, CallTemplate::Http { path, .. }) if !driver.is_native() && !path.may_begin_with('/') => {
             return Err(Problem::new(section, "path", "`path` must begin with a slash"));
         }
-        (DriverKind::Http | DriverKind::Https, CallTemplate::Http { .. }) | (_, CallTemplate::Command(_)) => {
-        }
-        (_, CallTemplate::Http { .. }) => {
+        (_, CallTemplate::Http { .. }) if driver.is_native() => {
             let message = "`path` is for HTTP, but this system's driver is a native client: use `command`";
             return Err(Problem::new(section, "path", message));
         }
+        _ => {}
     }
     for template in call.templates() {
         known(section, template, &[allowed, params])?;

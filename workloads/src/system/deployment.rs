@@ -3,16 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::fault::ClientFault;
-use nemesis::grudge::{Direction, Shape};
+use nemesis::fault::grudge::{Direction, Shape};
 use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 
 use super::custom_fault::CustomFault;
 use super::membership::{MemberCall, MemberRequest};
-use super::node::{Node, Rejoin};
+use super::node::Node;
 use super::role::Role;
-use super::startup::Startup;
-use super::template::Template;
 
 /// Something without clients that the nodes depend on: a role in the lab, or a service of a compose project.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,16 +22,9 @@ pub(crate) struct Dependency {
     pub(crate) is_default: bool,
 }
 
-/// The `[role.*]`, `[fault.*]` and `[membership.*]` tables of a system file, and those keys of `[node]` that [`Node`]
-/// does not hold.
+/// The `[role.*]`, `[fault.*]` and `[membership.*]` tables of a system file.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Deployment {
-    pub(crate) before_start: Option<Template>,
-    pub(crate) after_start: Option<Template>,
-    pub(crate) user: Option<String>,
-    pub(crate) upgrades: Vec<Template>,
-    pub(crate) rejoin: Option<Rejoin>,
-    pub(crate) startup: Startup,
     pub(crate) membership: BTreeMap<MemberCall, MemberRequest>,
     pub(crate) roles: BTreeMap<String, Role>,
     pub(crate) faults: BTreeMap<String, CustomFault>,
@@ -138,16 +129,6 @@ impl Deployment {
                 .any(|part| file.contains(&format!("{{{name}.{part}")));
             !is_named && role.port.is_none() && !self.serves_clients(role.nodes.first - 1)
         })
-    }
-
-    /// Whether the deployment uses a node's data directory: either `run_in_data` is set, or `{data}` appears in a role,
-    /// in `before_start` or in `args`.
-    pub(crate) fn uses_disk(&self) -> bool {
-        let of_roles = self.roles.values().flat_map(Role::templates);
-        let mut templates = of_roles
-            .chain(&self.before_start)
-            .chain(self.startup.args.templates());
-        self.startup.run_in_data || templates.any(|it| it.names("data"))
     }
 
     /// Fails unless, in a cluster of `nodes` nodes, every role has a node and every node has a process.

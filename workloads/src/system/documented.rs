@@ -16,7 +16,9 @@ fn fields(after: &str) -> Vec<String> {
     // Tables for other drivers are commented out in the template.
     let begins = after.trim_start_matches("# ");
     let text = TEMPLATE.replacen(after, &format!("{begins}\nnonsense_field = 1\n"), 1);
-    let error = toml::from_str::<System>(&text).expect_err("refused").to_string();
+    let error = System::parse(&text, "s.toml".as_ref())
+        .expect_err("refused")
+        .to_string();
     let (_, expected) = error.split_once("expected").expect("names what it knows");
     expected
         .split('`')
@@ -28,7 +30,7 @@ fn fields(after: &str) -> Vec<String> {
 
 #[test]
 fn the_template_is_valid() {
-    let system = super::SystemSpec::parse(TEMPLATE, std::path::Path::new("systems/template.toml"));
+    let system = System::parse(TEMPLATE, std::path::Path::new("systems/template.toml"));
     assert_eq!(system.expect("valid").operation.len(), 7);
 }
 
@@ -84,7 +86,9 @@ fn every_field_of_an_inline_table_is_documented() {
     ] {
         let text = TEMPLATE.replacen(inline, spoiled, 1);
         assert_ne!(text, TEMPLATE);
-        let error = toml::from_str::<System>(&text).expect_err("refused").to_string();
+        let error = System::parse(&text, "s.toml".as_ref())
+            .expect_err("refused")
+            .to_string();
         let (_, expected) = error.split_once("expected").expect("names what it knows");
         for field in expected.split('`').skip(1).step_by(2) {
             assert!(

@@ -4,8 +4,9 @@
 //! that port through a relay, which is an ordinary client program. Both are in `client/embedded.rs`.
 
 use super::check::known;
+use super::ports::Port;
 use super::problem::Problem;
-use super::{ClientProgram, Deployment, System, Template};
+use super::{System, Template};
 
 /// The hidden command of the host process.
 pub(crate) const HOST: &str = "embedded-host";
@@ -14,20 +15,16 @@ pub(crate) const RELAY: &str = "embedded-relay";
 /// The port of the host process, in the node's own network.
 const PORT: u16 = 8000;
 
-/// Makes the program of `client` the node of `system`, and replaces it with the relay.
-pub(super) fn deploy(
-    system: &mut System,
-    deployment: &Deployment,
-    client: Option<&mut ClientProgram>,
-) -> Result<(), Problem> {
-    let Some(client) = client else {
+/// Makes the client program the node of `system`, and replaces it with the relay.
+pub(super) fn deploy(system: &mut System) -> Result<(), Problem> {
+    let Some(client) = &mut system.client else {
         let message = "`driver = \"embedded\"` needs a [client] table with `command` and `operations`";
         return Err(Problem::new("", "driver", message));
     };
     if !system.node.is_absent()
         || !system.node.env.is_empty()
-        || !deployment.roles.is_empty()
-        || !deployment.startup.is_plain()
+        || !system.deployment.roles.is_empty()
+        || !system.node.is_plain()
     {
         let message = "an embedded store has no node and no roles: remove them, and pass {data} to the program in [client]";
         return Err(Problem::new("node", "", message));
@@ -57,7 +54,7 @@ pub(super) fn deploy(
     host.extend(client.lists("maintain").then_some("--maintain"));
     host.extend(["--", "{program}"]);
     let node = &mut system.node;
-    (node.program, node.port) = (Some(program.clone()), PORT);
+    (node.program, node.port) = (Some(program.clone()), Port::Same(PORT));
     node.command = [&words(&host), arguments].concat();
     node.env = std::mem::take(&mut client.env);
     client.command = words(&[&this, RELAY, "{address}"]);
@@ -68,13 +65,13 @@ pub(super) fn deploy(
 mod tests {
     use std::path::Path;
 
-    use crate::system::SystemSpec;
+    use crate::system::System;
 
     const FILE: &str = "name = \"s\"\ndriver = \"embedded\"\n[client]\ncommand = [\"c\", \"{data}\"]\noperations = [\"get\"]\n";
 
     #[test]
     fn an_embedded_store_is_one_node_with_a_disk_and_mistakes_are_reported_with_their_line() {
-        let parse = |text: &str| SystemSpec::parse(text, Path::new("s.toml"));
+        let parse = |text: &str| System::parse(text, Path::new("s.toml"));
         let system = parse(FILE).expect("valid");
         assert!(system.uses_disk() && !system.is_clustered());
         for (text, expected) in [

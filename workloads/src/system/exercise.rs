@@ -144,7 +144,7 @@ pub(crate) fn call_of(driver: DriverKind, text: &str) -> Result<ExerciseCall, &'
         method: None,
     };
     match driver {
-        DriverKind::Http | DriverKind::Https => {
+        _ if !driver.is_native() => {
             let (method, rest) = text.trim().split_once(" /").ok_or(HTTP)?;
             let (path, body) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
             let is_json = body.trim_start().starts_with(['{', '[']);

@@ -1,6 +1,6 @@
 //! The `[external]` table: how to inject faults into a cluster that is already running.
 
-use nemesis::ssh::SshCluster;
+use nemesis::backend::ssh::SshCluster;
 use serde::Deserialize;
 
 use super::System;
@@ -89,11 +89,11 @@ impl ExternalFaults {
 
 #[cfg(test)]
 mod tests {
-    use crate::system::SystemSpec;
+    use crate::system::System;
 
     fn parse(external: &str) -> Result<(), String> {
         let text = format!("name = \"s\"\n[ready]\npath = \"/\"\n{external}");
-        let parsed = SystemSpec::parse(&text, std::path::Path::new("s.toml"));
+        let parsed = System::parse(&text, std::path::Path::new("s.toml"));
         parsed.map(drop).map_err(|error| error.to_string())
     }
 

@@ -1,7 +1,4 @@
 //! gRPC in a system file: the `[grpc]` table and requests with `rpc`.
-//!
-//! The public request types are frozen, so a gRPC call is held as the HTTP request that it is on the wire: a POST to the
-//! method's name, with gRPC's content type.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,14 +6,13 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use super::operation::{BodyTemplate, Call, CallTemplate, Method};
+use super::operation::CallTemplate;
 use super::problem::Problem;
 use super::rules::{Rule, status_pointer};
 use super::stream::{Stream, StreamForm};
-use super::template::{Bindings, JsonTemplate, Template};
-use super::{Operation, Ready, System};
+use super::template::{Bindings, Template};
+use super::{DriverKind, Operation, Ready, System};
 
-const CONTENT_TYPE: (&str, &str) = ("content-type", "application/grpc");
 /// The .proto files of built-in systems.
 const SHIPPED: [(&str, &str); 1] = [("etcd.proto", include_str!("../../../systems/etcd.proto"))];
 
@@ -44,59 +40,6 @@ impl Protos {
     }
 }
 
-fn marker() -> Template {
-    Template::parse(CONTENT_TYPE.1).expect("it has no braces")
-}
-
-fn mark(headers: &mut BTreeMap<String, Template>) {
-    headers.insert(CONTENT_TYPE.0.to_owned(), marker());
-}
-
-/// Marks `[ready]` as a gRPC call if it names a method. In that table `rpc` is an alias of `path`, so a value that does
-/// not start with `/` is taken for a method name.
-pub(super) fn adopt_ready(ready: &mut Ready) {
-    if ready
-        .path
-        .as_ref()
-        .is_some_and(|path| !path.fill(&Bindings::new()).starts_with('/'))
-    {
-        mark(&mut ready.headers);
-    }
-}
-
-impl CallTemplate {
-    /// The call of the method `name`, with `headers` as its metadata.
-    pub(super) fn rpc(
-        name: Template,
-        mut headers: BTreeMap<String, Template>,
-        json: Option<JsonTemplate>,
-    ) -> Self {
-        mark(&mut headers);
-        Self::Http {
-            method: Method::Post,
-            path: name,
-            query: BTreeMap::new(),
-            headers,
-            body: json.map(BodyTemplate::Json),
-        }
-    }
-
-    pub(super) fn is_rpc(&self) -> bool {
-        matches!(self, Self::Http { headers, .. } if headers.get(CONTENT_TYPE.0) == Some(&marker()))
-    }
-}
-
-/// Whether a header is the one that makes a request a gRPC call.
-pub(crate) fn marks_rpc((name, value): &(String, String)) -> bool {
-    (name.as_str(), value.as_str()) == CONTENT_TYPE
-}
-
-impl Call {
-    pub(crate) fn is_rpc(&self) -> bool {
-        matches!(self, Self::Http { headers, .. } if headers.iter().any(marks_rpc))
-    }
-}
-
 /// One request of a system file.
 pub(crate) struct Request<'a> {
     /// Its table, such as `operation.get`.
@@ -111,7 +54,7 @@ impl System {
     pub(crate) fn rpcs(&self) -> impl Iterator<Item = Request<'_>> {
         self.all_requests()
             .into_iter()
-            .filter(|request| request.call.is_rpc())
+            .filter(|request| matches!(request.call, CallTemplate::Rpc { .. }))
     }
 
     /// The metadata of the system's gRPC calls that depends only on params, such as a token. It is sent with reflection
@@ -122,13 +65,12 @@ impl System {
             .rpcs()
             .filter(|request| !request.section.starts_with("variant."));
         let headers = requests.flat_map(|request| match request.call {
-            CallTemplate::Http { headers, .. } => headers,
-            CallTemplate::Command(_) => BTreeMap::new(),
+            CallTemplate::Rpc { metadata, .. } => metadata,
+            _ => BTreeMap::new(),
         });
         headers
             .filter(|(_, value)| value.unknown_placeholder(&names).is_none())
             .map(|(name, value)| (name, value.fill(params)))
-            .filter(|header| !marks_rpc(header))
             .collect()
     }
 
@@ -174,19 +116,21 @@ impl System {
     }
 }
 
-/// Checks what can be checked without the schema. `is_grpc` says whether the driver is `grpc` or `grpcs`.
-pub(super) fn check(system: &System, is_grpc: bool) -> Result<(), Problem> {
+/// Checks what can be checked without the schema.
+pub(super) fn check(system: &System) -> Result<(), Problem> {
+    let is_grpc = matches!(system.driver, DriverKind::Grpc | DriverKind::Grpcs);
     for request in system.all_requests() {
         let names_error = |rule: &Rule| rule.json.contains_key(&status_pointer());
         let is_http = |rule: &Rule| rule.status.is_some_and(|it| !it.matches(200) && !it.matches(500));
+        let is_rpc = matches!(request.call, CallTemplate::Rpc { .. });
         let (needle, message) = match &request.call {
-            call if !call.is_rpc() && request.rules.iter().any(names_error) => (
+            _ if !is_rpc && request.rules.iter().any(names_error) => (
                 "status",
                 "a gRPC status name needs a request with `rpc`; for HTTP, write a number",
             ),
-            call if !call.is_rpc() => continue,
+            _ if !is_rpc => continue,
             _ if !is_grpc => ("rpc", "`rpc` needs `driver = \"grpc\"` at the top of the file"),
-            CallTemplate::Http { path, .. } if !is_method_name(path) => (
+            CallTemplate::Rpc { name, .. } if !is_method_name(name) => (
                 "rpc",
                 "`rpc` must be a method's full name, such as \"package.Service/Method\"",
             ),
@@ -219,8 +163,7 @@ fn is_method_name(name: &Template) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::system::SystemSpec;
-    use crate::system::{Answer, Outcome};
+    use crate::system::{Answer, Outcome, System};
 
     const FILE: &str = r#"name = "s"
 driver = "grpc"
@@ -233,8 +176,8 @@ rules = [{ outcome = "ok", status = "OK" }, { outcome = "fail", status = "ABORTE
 "#;
 
     fn parse(text: &str) -> Result<System, String> {
-        let file = SystemSpec::parse(text, Path::new("s.toml"));
-        file.map(|spec| spec.base).map_err(|error| error.to_string())
+        let file = System::parse(text, Path::new("s.toml"));
+        file.map_err(|error| error.to_string())
     }
 
     #[test]

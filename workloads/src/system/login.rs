@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use nemesis::https::Identity;
+use nemesis::os::https::Identity;
 use serde::Deserialize;
 
 use super::DriverKind;
@@ -87,14 +87,19 @@ impl TryFrom<Table> for Login {
 impl Login {
     /// Checks the login against `driver`. Returns the offending field and a message that says how to fix it.
     pub(super) fn flaw(&self, driver: DriverKind) -> Option<(&'static str, &'static str)> {
-        if self.identity.is_some() && !matches!(driver, DriverKind::Https | DriverKind::Postgres) {
+        if self.identity.is_some()
+            && !matches!(
+                driver,
+                DriverKind::Https | DriverKind::Grpcs | DriverKind::Postgres
+            )
+        {
             let flaw = "`certificate` requires HTTPS or another driver with TLS: set `driver` to \"https\", \"grpcs\" \
                         or \"postgres\", or remove it";
             return Some(("certificate", flaw));
         }
         let named = [&self.user, &self.database].into_iter().any(Option::is_some) || self.password.is_some();
         match driver {
-            DriverKind::Https if !named => None,
+            DriverKind::Https | DriverKind::Grpcs if !named => None,
             DriverKind::Postgres => None,
             DriverKind::Redis => {
                 let number = |database: &String| database.parse::<u32>().is_ok();
@@ -108,14 +113,14 @@ impl Login {
                 .database
                 .is_some()
                 .then_some(("database", "nats has no databases: remove `database`")),
-            DriverKind::Http | DriverKind::Https => Some((
-                "",
-                "[login] is for the native clients of redis, postgres and nats; over HTTP, put credentials in \
-                 each operation's `headers`",
-            )),
             DriverKind::Zookeeper | DriverKind::StdinJson => Some((
                 "",
                 "[login] is for redis, postgres and nats: this system's clients do not log in",
+            )),
+            _ => Some((
+                "",
+                "[login] is for the native clients of redis, postgres and nats; over HTTP, put credentials in \
+                 each operation's `headers`",
             )),
         }
     }
@@ -124,7 +129,7 @@ impl Login {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::system::SystemSpec;
+    use crate::system::System;
     use std::path::Path;
 
     /// Parses a system file with this driver and this `[login]` table.
@@ -132,7 +137,7 @@ mod tests {
         let text = format!(
             "name = \"s\"\ndriver = \"{driver}\"\n[login]\n{login}\n[node]\ncommand = [\"s\"]\nport = 1\n[ready]\ncommand = [\"PING\"]\n"
         );
-        let system = SystemSpec::parse(&text, Path::new("s.toml")).map_err(|error| error.to_string())?;
+        let system = System::parse(&text, Path::new("s.toml")).map_err(|error| error.to_string())?;
         Ok(system.login.clone())
     }
 

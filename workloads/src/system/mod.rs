@@ -39,7 +39,6 @@ mod requests;
 mod role;
 mod rules;
 mod scope;
-mod shell;
 mod shipped;
 mod spec;
 mod startup;
@@ -59,14 +58,12 @@ pub(crate) use error_code::{
 };
 pub(crate) use exercise::{DumpSource, ExerciseTable, RequestSource, call_of};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
-pub(crate) use grpc::marks_rpc;
 pub use login::{Login, Secret};
 pub use member::Member;
 pub(crate) use membership::{MemberCall, MemberRequest};
 pub use node::{Node, Ready, StateProbe};
-pub use operation::{Body, BodyTemplate, Call, CallTemplate, LeaderProbe, Method, Operation, Step};
-pub use parts::Parts;
-pub use pointer::{Filter, Pointer};
+pub use operation::{Body, Call, CallTemplate, LeaderProbe, Method, Operation, Rpc, Step};
+pub use pointer::Pointer;
 pub use problem::SystemError;
 pub(crate) use problem::nearest;
 pub(crate) use program::ClientProgram;
@@ -75,14 +72,13 @@ pub(crate) use range::WEEK;
 pub(crate) use role::Role;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, VERBATIM, classify};
-pub(crate) use shell::quoted;
 pub(crate) use shipped::{HELPER, client_files, shipped_text};
-pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, ScanPromise, SystemSpec};
-use spec::{RawSystem, RawVariant};
+pub use spec::System;
+pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, ScanPromise};
 pub(crate) use startup::ARGS;
 pub(crate) use stream::Change;
-pub use stream::{Stream, StreamForm};
-pub use template::{Bindings, JsonTemplate, Template, TemplateError};
+pub use stream::Stream;
+pub use template::{Bindings, JsonTemplate, Template};
 pub(crate) use tls::Tls;
 pub(crate) use workloads::{ProgramCommand, is_workload_name};
 
@@ -92,51 +88,6 @@ use std::time::Duration;
 
 use checker::history::Value;
 use serde::Deserialize;
-
-/// A system under test, as its system file describes it.
-#[derive(Debug, Clone, Deserialize, derive_more::Display)]
-#[serde(from = "RawSystem")]
-#[display("{name}: {about}")]
-pub struct System {
-    /// The name used in histories, reports and folders.
-    pub name: String,
-    /// One line for `workloads list`.
-    pub about: String,
-    /// The client protocol.
-    pub driver: DriverKind,
-    /// The credentials of native clients.
-    pub login: Login,
-    /// The Debian packages that provide the system.
-    pub packages: Vec<String>,
-    /// Faults that are added to the default set for runs in the lab.
-    pub faults: Vec<String>,
-    /// User-defined parameters, usable as placeholders everywhere. Variants may override them.
-    pub params: BTreeMap<String, String>,
-    /// Which nodes clients connect to.
-    pub clients: Clients,
-    /// How a node is started.
-    pub node: Node,
-    /// The readiness check.
-    pub ready: Option<Ready>,
-    /// A request that creates tables, buckets and the like. It is sent once, to the first node, when all are ready.
-    pub setup: Option<Operation>,
-    /// The HTTP requests that find the leader and change the membership, if the system has them.
-    pub requests: nemesis::requests::Requests,
-    /// The leader request, for systems that `requests.leader` cannot describe.
-    pub leader: Option<LeaderProbe>,
-    /// The request for a replica's state, if the system reports it.
-    pub state: Option<StateProbe>,
-    /// How values look on the wire.
-    pub values: Values,
-    /// The supported operations, by their name in histories. Maelstrom's are predefined.
-    pub operation: BTreeMap<String, Operation>,
-    /// Other configurations of the system, by name: `--system NAME:VARIANT`.
-    pub variant: BTreeMap<String, Variant>,
-    /// The folder of the file, used to find programs beside it; `None` for a built-in system.
-    pub here: Option<PathBuf>,
-    /// The path of the file; `None` for a built-in system.
-    pub file: Option<PathBuf>,
-}
 
 /// The client protocol of a system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -157,6 +108,14 @@ pub enum DriverKind {
     Nats,
     /// Maelstrom's protocol: JSON lines on standard input and output, over a network that the runner simulates.
     StdinJson,
+    /// A client program of the user's.
+    Program,
+    /// gRPC.
+    Grpc,
+    /// gRPC over TLS.
+    Grpcs,
+    /// A client program that opens the store as a library.
+    Embedded,
 }
 
 impl DriverKind {
@@ -164,15 +123,22 @@ impl DriverKind {
     #[must_use]
     pub fn scheme(self) -> &'static str {
         match self {
-            Self::Https => "https",
+            Self::Https | Self::Grpcs => "https",
             _ => "http",
         }
     }
 
-    /// Whether clients send requests over HTTP.
-    #[must_use]
-    pub fn speaks_http(self) -> bool {
-        matches!(self, Self::Http | Self::Https)
+    /// Whether requests are commands for a built-in client of another protocol than HTTP.
+    pub fn is_native(self) -> bool {
+        matches!(
+            self,
+            Self::Redis | Self::Postgres | Self::Zookeeper | Self::Nats | Self::StdinJson
+        )
+    }
+
+    /// Whether a client program sends the requests.
+    pub fn is_program(self) -> bool {
+        matches!(self, Self::Program | Self::Embedded)
     }
 }
 
@@ -188,8 +154,7 @@ pub enum Clients {
 }
 
 /// A variant of a system, which overrides some operations and params.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(from = "RawVariant")]
+#[derive(Debug, Clone)]
 pub struct Variant {
     /// One line for `workloads list`.
     pub about: String,
@@ -199,6 +164,8 @@ pub struct Variant {
     pub params: BTreeMap<String, String>,
     /// Operations that replace the file's.
     pub operation: BTreeMap<String, Operation>,
+    defaults: spec::RunDefaults,
+    scope: scope::Scope,
 }
 
 /// How the integers of a history look on the wire.
@@ -269,24 +236,6 @@ pub(crate) fn is_write(f: &str) -> bool {
 }
 
 impl System {
-    /// Reads and checks the system file at `path`.
-    ///
-    /// # Errors
-    /// When the file cannot be read, is not TOML, has an unknown or missing field, or names a placeholder
-    /// that does not exist; the message names file, line and what was probably meant.
-    pub fn open(path: &Path) -> Result<Self, SystemError> {
-        Ok(SystemSpec::open(path)?.base)
-    }
-
-    /// Finds a system by built-in name (`etcd`) or by path. A variant's name may follow after a colon
-    /// (`etcd:serializable`).
-    ///
-    /// # Errors
-    /// As [`System::open`], and where there is no such variant.
-    pub fn find(name_or_path: &str) -> Result<Self, SystemError> {
-        Ok(SystemSpec::find(name_or_path)?.base)
-    }
-
     /// Whether nodes may redirect their clients to another node.
     #[must_use]
     pub fn sends_on(&self) -> bool {
@@ -324,6 +273,10 @@ impl System {
             self.about = variant.about;
         }
         self.clients = variant.clients.unwrap_or(self.clients);
+        (self.defaults, self.scope) = (variant.defaults, variant.scope);
+        self.vary
+            .values
+            .retain(|name, _| !variant.params.contains_key(name));
         self.params.extend(variant.params);
         self.operation.extend(variant.operation);
         self.variant.clear();
@@ -414,7 +367,7 @@ mod tests {
 
     fn problem(from: &str, to: &str) -> String {
         assert!(KVNODE.contains(from), "the test must change something");
-        SystemSpec::parse(&KVNODE.replacen(from, to, 1), Path::new("s.toml"))
+        System::parse(&KVNODE.replacen(from, to, 1), Path::new("s.toml"))
             .expect_err("refused")
             .to_string()
     }
@@ -467,7 +420,7 @@ command = [\"./node\"]
             ),
         ];
         for (line, typed, meant) in cases {
-            let error = SystemSpec::parse(&format!("{text}{line}\n"), Path::new("s.toml")).expect_err(line);
+            let error = System::parse(&format!("{text}{line}\n"), Path::new("s.toml")).expect_err(line);
             let error = error.to_string();
             let expected = format!("s.toml:6: [requests]: unknown field `{typed}`");
             assert!(error.starts_with(&expected), "{error}");
@@ -481,7 +434,7 @@ command = [\"./node\"]
         let moved = "{ outcome = \"fail\", status = \"200\", present";
         assert!(etcd.contains(moved));
         let text = etcd.replacen(moved, "{ outcome = \"mismatch\", status = \"200\", present", 1);
-        let error = SystemSpec::parse(&text, Path::new("s.toml")).expect_err("refused");
+        let error = System::parse(&text, Path::new("s.toml")).expect_err("refused");
         assert!(error.to_string().contains("use `fail`"), "{error}");
         let steps = text
             .lines()
@@ -510,7 +463,7 @@ command = [\"./node\"]
             "reads_only = true",
         ] {
             let text = format!("{begin}[operation.get]\n{field}\n{step}");
-            let error = SystemSpec::parse(&text, Path::new("s.toml"))
+            let error = System::parse(&text, Path::new("s.toml"))
                 .expect_err(field)
                 .to_string();
             let name = field.split(' ').next().expect("a name");
@@ -522,7 +475,7 @@ command = [\"./node\"]
         let command =
             "command = [\"GET\", \"{key}\"]\nquery = { a = \"b\" }\nrules = [{ outcome = \"ok\" }]\n";
         let text = format!("{begin}[operation.get]\n{command}");
-        let error = SystemSpec::parse(&text, Path::new("s.toml"))
+        let error = System::parse(&text, Path::new("s.toml"))
             .expect_err("refused")
             .to_string();
         assert!(error.contains("are for HTTP"), "{error}");
@@ -544,7 +497,7 @@ command = [\"./node\"]
     #[test]
     fn maelstrom_s_operations_need_not_be_written() {
         let text = "name = \"m\"\ndriver = \"stdin-json\"\n[node]\ncommand = [\"./node\"]\n";
-        let system = SystemSpec::parse(text, Path::new("s.toml")).expect("valid");
+        let system = System::parse(text, Path::new("s.toml")).expect("valid");
         let refused = |code: u64| Answer::refused(serde_json::json!({"type": "error", "code": code}));
         assert!(matches!(
             system.classify("set", &refused(11)),

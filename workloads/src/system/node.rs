@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::operation::CallTemplate;
 use super::ports::Port;
 use super::role::Role;
-use super::startup::{StartArgs, Startup};
+use super::startup::StartArgs;
 use super::template::{Bindings, JsonTemplate, Template};
 use super::{Answer, Pointer, StatusPattern};
 
@@ -15,8 +15,8 @@ use super::{Answer, Pointer, StatusPattern};
 ///
 /// Placeholders in all of its texts: `{program}`, `{node}`, `{address}`, `{port}`, `{index}`, `{index0}`, `{data}`,
 /// `{members}`, `{peers}`, `{first}`, `{nodes}`, those of the file's roles, and the system's own `params`.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(from = "RawNode")]
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Node {
     /// A cargo package of this workspace that provides `{program}`.
     pub cargo: Option<String>,
@@ -28,57 +28,39 @@ pub struct Node {
     /// How one member is written in `{members}`; placeholders: `{node}`, `{address}`, `{port}`, `{index}`, `{index0}`.
     pub member: Option<Template>,
     /// The separator in `{members}`.
+    #[serde(default = "comma")]
     pub separator: String,
-    /// The TCP port on which a node serves clients. If the nodes use different ports, this is the first node's port.
-    pub port: u16,
+    /// The TCP port on which a node serves clients.
+    pub(super) port: Port,
+    /// Further ports, by name.
+    pub(super) ports: BTreeMap<String, Port>,
+    /// Whether the nodes reach each other at 127.0.0.1, each on its own ports.
+    pub(crate) localhost: bool,
+    /// Whether the nodes may run as plain processes on a machine without namespaces.
+    pub(crate) loopback: bool,
+    /// The addresses that were reserved for the nodes, once they start as plain processes.
+    #[serde(skip)]
+    pub(crate) addresses: Option<nemesis::backend::lab::Addresses>,
+    pub(crate) run_in_data: bool,
+    pub(crate) args: StartArgs,
+    pub(super) start_in_turn: Option<bool>,
+    /// The pattern of the functions that may be held.
+    pub(crate) functions: Option<String>,
     /// Environment of the node.
     pub env: BTreeMap<String, Template>,
     /// Files written into the node's folder before its first start, by their names.
     pub files: BTreeMap<String, Template>,
     /// A command that asks the node to stop when the cluster is taken down; what still runs after it is killed.
     pub stop: Option<Vec<Template>>,
-}
-
-/// The `[node]` table as it is written. Most fields are documented at [`Node`], which is frozen by the public API.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct RawNode {
-    cargo: Option<String>,
-    program: Option<Template>,
-    #[serde(default)]
-    command: Vec<Template>,
-    member: Option<Template>,
-    #[serde(default = "comma")]
-    separator: String,
-    #[serde(default)]
-    port: Port,
-    #[serde(default)]
-    ports: BTreeMap<String, Port>,
-    #[serde(default)]
-    localhost: bool,
-    #[serde(default)]
-    loopback: bool,
-    #[serde(default)]
-    run_in_data: bool,
-    #[serde(default)]
-    args: StartArgs,
-    start_in_turn: Option<bool>,
-    functions: Option<String>,
-    #[serde(default)]
-    env: BTreeMap<String, Template>,
-    #[serde(default)]
-    files: BTreeMap<String, Template>,
-    stop: Option<Vec<Template>>,
     /// A shell command that runs on the node before its first start.
-    pub(super) before_start: Option<Template>,
+    pub(crate) before_start: Option<Template>,
     /// A shell command that runs for the node, on the clients' side, once all nodes are started.
-    pub(super) after_start: Option<Template>,
+    pub(crate) after_start: Option<Template>,
     /// The values of `{program}` after each upgrade, oldest first.
-    #[serde(default)]
-    pub(super) upgrades: Vec<Template>,
+    pub(crate) upgrades: Vec<Template>,
     /// The user of the node's commands and `before_start`.
-    pub(super) user: Option<String>,
-    pub(super) rejoin: Option<Rejoin>,
+    pub(crate) user: Option<String>,
+    pub(crate) rejoin: Option<Rejoin>,
 }
 
 /// `rejoin` of `[node]`: how a node returns to the running cluster.
@@ -91,7 +73,7 @@ pub(crate) struct Rejoin {
     pub(crate) add_first: bool,
 }
 
-impl RawNode {
+impl Node {
     /// Takes the program and the port from the roles where they are missing. Roles with clients come first.
     pub(super) fn complete_from(&mut self, roles: &BTreeMap<String, Role>) {
         let (serving, others): (Vec<&Role>, Vec<&Role>) = roles.values().partition(|role| role.clients);
@@ -110,20 +92,6 @@ impl RawNode {
         }
     }
 
-    pub(super) fn startup(&self) -> Startup {
-        Startup {
-            localhost: self.localhost,
-            loopback: self.loopback,
-            addresses: None,
-            port: Some(self.port.clone()).filter(|port| !matches!(port, Port::Same(_))),
-            ports: self.ports.clone(),
-            run_in_data: self.run_in_data,
-            args: self.args.clone(),
-            functions: self.functions.clone(),
-            in_turn: self.start_in_turn.unwrap_or(!self.args.join.is_empty()),
-        }
-    }
-
     /// What a file without `[node]` has.
     pub(super) fn absent() -> Self {
         Self {
@@ -131,37 +99,10 @@ impl RawNode {
             ..Self::default()
         }
     }
-}
 
-impl From<RawNode> for Node {
-    fn from(raw: RawNode) -> Self {
-        Self {
-            cargo: raw.cargo,
-            program: raw.program,
-            command: raw.command,
-            member: raw.member,
-            separator: raw.separator,
-            port: raw.port.at(0).unwrap_or(0),
-            env: raw.env,
-            files: raw.files,
-            stop: raw.stop,
-        }
-    }
-}
-
-impl Node {
     /// Whether the file names nothing to start, as for a cluster of the user's own.
     pub(super) fn is_absent(&self) -> bool {
         self.command.is_empty() && self.program.is_none() && self.cargo.is_none()
-    }
-
-    /// Whether the node's configuration uses `{data}`.
-    #[must_use]
-    pub fn uses_disk(&self) -> bool {
-        let mut templates = (self.command.iter())
-            .chain(self.env.values())
-            .chain(self.files.values());
-        templates.any(|template| template.names("data"))
     }
 }
 
@@ -174,8 +115,9 @@ fn comma() -> String {
 #[serde(deny_unknown_fields)]
 pub struct Ready {
     /// The path of the GET request, for HTTP systems.
-    #[serde(alias = "rpc")]
     pub path: Option<Template>,
+    /// The method to call, for gRPC systems.
+    pub rpc: Option<Template>,
     /// The headers of that request.
     #[serde(default)]
     pub headers: BTreeMap<String, Template>,
@@ -204,6 +146,14 @@ impl Ready {
     /// The request.
     #[must_use]
     pub fn call(&self) -> Option<CallTemplate> {
+        if let Some(name) = self.rpc.clone() {
+            let metadata = self.headers.clone();
+            return Some(CallTemplate::Rpc {
+                name,
+                metadata,
+                message: None,
+            });
+        }
         match (&self.path, &self.command) {
             (Some(path), _) => Some(CallTemplate::get(path.clone(), self.headers.clone())),
             (None, Some(words)) => Some(CallTemplate::Command(words.clone())),

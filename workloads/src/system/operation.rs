@@ -62,6 +62,15 @@ pub enum CallTemplate {
         /// The body.
         body: Option<BodyTemplate>,
     },
+    /// A gRPC call.
+    Rpc {
+        /// The method's full name.
+        name: Template,
+        /// Like the headers of an HTTP request.
+        metadata: BTreeMap<String, Template>,
+        /// The request, if it is not empty.
+        message: Option<JsonTemplate>,
+    },
     /// For the native clients: the words of a command.
     Command(Vec<Template>),
 }
@@ -91,8 +100,18 @@ pub enum Call {
         /// The body.
         body: Option<Body>,
     },
+    /// Over gRPC.
+    Rpc(Rpc),
     /// The words of a command for a native client.
     Command(Vec<String>),
+}
+
+/// A gRPC call whose placeholders are filled in.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Rpc {
+    pub(crate) name: String,
+    pub(crate) metadata: Vec<(String, String)>,
+    pub(crate) message: serde_json::Value,
 }
 
 /// A filled body.
@@ -109,7 +128,10 @@ impl Operation {
     #[must_use]
     pub fn can_repeat(&self) -> bool {
         self.steps.iter().any(|step| match &step.call {
-            CallTemplate::Http { headers, .. } => headers.values().any(|template| template.names(REQUEST)),
+            CallTemplate::Http { headers, .. }
+            | CallTemplate::Rpc {
+                metadata: headers, ..
+            } => headers.values().any(|template| template.names(REQUEST)),
             CallTemplate::Command(_) => false,
         })
     }
@@ -167,6 +189,7 @@ impl CallTemplate {
     #[must_use]
     pub fn fill(&self, bindings: &Bindings<'_>, named: bool) -> Call {
         let fill = |(name, template): (&String, &Template)| (name.clone(), template.fill(bindings));
+        let is_sent = |(_, template): &(&String, &Template)| named || !template.names(REQUEST);
         match self {
             Self::Http {
                 method,
@@ -180,16 +203,23 @@ impl CallTemplate {
                 query: (query.iter().map(fill))
                     .map(|(name, value)| (bindings.fill_name(&name, std::convert::identity), value))
                     .collect(),
-                headers: headers
-                    .iter()
-                    .filter(|(_, template)| named || !template.names(REQUEST))
-                    .map(fill)
-                    .collect(),
+                headers: headers.iter().filter(is_sent).map(fill).collect(),
                 body: body.as_ref().map(|body| match body {
                     BodyTemplate::Json(json) => Body::Json(json.fill(bindings)),
                     BodyTemplate::Text(text) => Body::Text(text.fill(bindings)),
                 }),
             },
+            Self::Rpc {
+                name,
+                metadata,
+                message,
+            } => Call::Rpc(Rpc {
+                name: name.fill(bindings),
+                metadata: metadata.iter().filter(is_sent).map(fill).collect(),
+                message: message
+                    .as_ref()
+                    .map_or_else(|| serde_json::json!({}), |json| json.fill(bindings)),
+            }),
             Self::Command(words) => Call::Command(words.iter().map(|word| word.fill(bindings)).collect()),
         }
     }
@@ -201,6 +231,9 @@ impl CallTemplate {
             Self::Http {
                 body: Some(BodyTemplate::Json(json)),
                 ..
+            }
+            | Self::Rpc {
+                message: Some(json), ..
             } => json.templates(),
             _ => Vec::new(),
         };
@@ -233,6 +266,17 @@ impl CallTemplate {
                 };
                 let rest = query.values().chain(headers.values()).chain(body);
                 std::iter::once(path).chain(rest).collect()
+            }
+            Self::Rpc {
+                name,
+                metadata,
+                message,
+            } => {
+                let message = message.iter().flat_map(JsonTemplate::templates);
+                std::iter::once(name)
+                    .chain(metadata.values())
+                    .chain(message)
+                    .collect()
             }
             Self::Command(words) => words.iter().collect(),
         }
@@ -357,7 +401,11 @@ impl TryFrom<RawCall> for CallTemplate {
             let is_http = raw.path.is_some() || raw.method.is_some() || raw.body.is_some();
             return match is_http || raw.command.is_some() || !raw.query.is_empty() {
                 true => Err("`rpc` can be combined only with `json` and `headers`".to_owned()),
-                false => Ok(Self::rpc(rpc, raw.headers, raw.json)),
+                false => Ok(Self::Rpc {
+                    name: rpc,
+                    metadata: raw.headers,
+                    message: raw.json,
+                }),
             };
         }
         match (raw.path, raw.command) {
@@ -410,7 +458,7 @@ pub struct LeaderProbe {
 
 impl LeaderProbe {
     /// Converts a `requests.leader` query; `None` unless it is a plain GET to the node itself.
-    pub(super) fn from_query(query: &nemesis::requests::LeaderQuery) -> Option<Self> {
+    pub(super) fn from_query(query: &nemesis::backend::admin::LeaderQuery) -> Option<Self> {
         let path = query.request.url.strip_prefix("{url}")?;
         if query.request.method != "GET" || query.request.body.is_some() {
             return None;

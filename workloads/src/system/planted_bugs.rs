@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use crate::config::DEFAULT_FAULTS;
     use crate::workload::Workload;
-    use nemesis::plan::faults_named;
+    use nemesis::plan::specs_named;
     use std::path::Path;
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
             assert!(Workload::named(bug.preset.workload).is_some(), "{}", bug.name);
             for name in bug.preset.nemesis.split(',') {
                 assert!(
-                    name == "none" || name == MOVE_SLOTS || faults_named(name).is_some(),
+                    name == "none" || name == MOVE_SLOTS || specs_named(name).is_some(),
                     "{}: {name}",
                     bug.name
                 );
@@ -209,7 +209,7 @@ mod tests {
             assert!(!bug.causes.is_empty());
         }
         for name in DEFAULT_FAULTS {
-            assert!(faults_named(name).is_some(), "{name}");
+            assert!(specs_named(name).is_some(), "{name}");
         }
         for name in QUICK {
             assert!(Bug::named(name).is_some(), "{name}");

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::Deployment;
 use super::problem::{Problem, nearest};
-use super::{LeaderProbe, Login, Operation, System, Template};
+use super::{Deployment, LeaderProbe, Login, Operation, System, Template};
 
 /// What a program may list. `ready` is sent whether or not it is listed.
 const OPERATIONS: &[&str] = &[
@@ -62,15 +61,9 @@ pub(crate) struct ClientProgram {
     pub(crate) move_sessions: bool,
 }
 
-/// Checks `[client]` and the tables that it replaces. `is_program` says whether the driver is `program`.
-pub(super) fn check(
-    system: &System,
-    deployment: &Deployment,
-    is_program: bool,
-    client: Option<&ClientProgram>,
-    has_workloads: bool,
-) -> Result<(), Problem> {
-    match (is_program, client) {
+/// Checks `[client]` and the tables that it replaces.
+pub(super) fn check(system: &System) -> Result<(), Problem> {
+    match (system.driver.is_program(), &system.client) {
         (false, None) => Ok(()),
         (false, Some(_)) => Err(Problem::new(
             "client",
@@ -83,7 +76,7 @@ pub(super) fn check(
             "`driver = \"program\"` needs a [client] table with `command` and `operations`",
         )),
         (true, Some(client)) => client
-            .check(system, deployment, has_workloads)
+            .check(system, &system.deployment, !system.workloads.is_empty())
             .and_then(|()| check_replaced(system)),
     }
 }
@@ -197,7 +190,7 @@ mod tests {
     use std::path::Path;
     use std::time::Duration;
 
-    use crate::system::{System, SystemSpec};
+    use crate::system::System;
 
     const FILE: &str = r#"name = "s"
 driver = "program"
@@ -210,8 +203,8 @@ operations = ["get", "cas", "append"]
 "#;
 
     fn parse(text: &str) -> Result<System, String> {
-        let file = SystemSpec::parse(text, Path::new("s.toml"));
-        file.map(|spec| spec.base).map_err(|error| error.to_string())
+        let file = System::parse(text, Path::new("s.toml"));
+        file.map_err(|error| error.to_string())
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! some unknown fields. The types here list every field explicitly, so that typos are rejected as in any other
 //! table.
 
-use nemesis::requests::{LeaderQuery, MembersQuery, Request, Requests, Standing};
+use nemesis::backend::admin::{LeaderQuery, MembersQuery, Request, Requests, Standing};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 

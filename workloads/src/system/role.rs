@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::ops::Range;
 
-use nemesis::internal::RestartPolicy;
+use nemesis::RestartPolicy;
 use serde::Deserialize;
 
 use super::template::Template;

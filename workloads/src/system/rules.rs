@@ -48,8 +48,6 @@ pub enum Outcome {
 /// A binding whose presence makes rules return values undecoded. No param of a system file can have this name.
 pub(crate) const VERBATIM: &str = "{verbatim}";
 
-const STRAY_CURRENT: &str = "`current` is allowed only with outcome \"mismatch\"";
-
 impl Outcome {
     /// It happened, and returned nothing.
     pub const DONE: Self = Self::Ok {
@@ -107,13 +105,15 @@ pub enum OutcomeKind {
     /// A definite failure, in which the node redirects the client to another node.
     Elsewhere,
     Info,
+    /// Like `Info`, and the node says that it has lost data.
+    Lost,
     /// The operation continues with its next step.
     Next,
 }
 
 /// One rule: all conditions that it names must hold.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(try_from = "RawRule")]
+#[serde(from = "RawRule")]
 pub struct Rule {
     /// What it means when this rule matches.
     pub outcome: OutcomeKind,
@@ -146,12 +146,11 @@ pub struct Rule {
     pub capture: BTreeMap<String, Pointer>,
 }
 
-/// A rule as it is written in the file. [`Rule`] and [`OutcomeKind`] are frozen by the public API and have no `lost`
-/// outcome. So `lost` is encoded as an `info` rule with a `current`, a combination that a file cannot write.
+/// A rule as it is written in the file, where `status` may be the name of a gRPC status.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawRule {
-    outcome: RawOutcome,
+    outcome: OutcomeKind,
     status: Option<Status>,
     #[serde(default)]
     json: BTreeMap<Pointer, JsonTemplate>,
@@ -172,38 +171,11 @@ struct RawRule {
     capture: BTreeMap<String, Pointer>,
 }
 
-#[derive(Clone, Copy, PartialEq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum RawOutcome {
-    Ok,
-    Mismatch,
-    Fail,
-    Elsewhere,
-    Info,
-    Lost,
-    Next,
-}
-
-impl TryFrom<RawRule> for Rule {
-    type Error = String;
-
-    fn try_from(raw: RawRule) -> Result<Self, String> {
-        if raw.current.is_some() && matches!(raw.outcome, RawOutcome::Info | RawOutcome::Lost) {
-            return Err(STRAY_CURRENT.to_owned());
-        }
-        Ok(Self {
-            outcome: match raw.outcome {
-                RawOutcome::Ok => OutcomeKind::Ok,
-                RawOutcome::Mismatch => OutcomeKind::Mismatch,
-                RawOutcome::Fail => OutcomeKind::Fail,
-                RawOutcome::Elsewhere => OutcomeKind::Elsewhere,
-                RawOutcome::Info | RawOutcome::Lost => OutcomeKind::Info,
-                RawOutcome::Next => OutcomeKind::Next,
-            },
-            current: match raw.outcome {
-                RawOutcome::Lost => Some(Pointer::try_from(String::new())?),
-                _ => raw.current,
-            },
+impl From<RawRule> for Rule {
+    fn from(raw: RawRule) -> Self {
+        Self {
+            outcome: raw.outcome,
+            current: raw.current,
             status: raw.status.map(|status| status.pattern),
             json: (raw.json.into_iter().chain(raw.status.and_then(Status::condition))).collect(),
             same: raw.same,
@@ -215,7 +187,7 @@ impl TryFrom<RawRule> for Rule {
             missing: raw.missing,
             rev: raw.rev,
             capture: raw.capture,
-        })
+        }
     }
 }
 
@@ -300,11 +272,6 @@ impl Rule {
         }
     }
 
-    /// Whether the file calls its outcome `lost`; see [`RawRule`].
-    fn means_lost(&self) -> bool {
-        self.outcome == OutcomeKind::Info && self.current.is_some()
-    }
-
     /// Whether it matches every response, which makes later rules unreachable.
     fn matches_all(&self) -> bool {
         let any_status = self.status.is_none_or(|status| status == StatusPattern::Any);
@@ -367,8 +334,8 @@ impl Rule {
             }
             _ => {}
         }
-        if self.current.is_some() && self.outcome != OutcomeKind::Mismatch && !self.means_lost() {
-            return Err(STRAY_CURRENT.to_owned());
+        if self.current.is_some() && self.outcome != OutcomeKind::Mismatch {
+            return Err("`current` is allowed only with outcome \"mismatch\"".to_owned());
         }
         if self.rev.is_some() && (self.outcome != OutcomeKind::Ok || is_read(operation)) {
             return Err("`rev` is allowed only in an ok rule of a write".to_owned());
@@ -478,7 +445,7 @@ impl Rule {
             }
             OutcomeKind::Fail => Outcome::fail(answer.to_string()),
             OutcomeKind::Elsewhere => Outcome::elsewhere(answer),
-            OutcomeKind::Info if self.means_lost() => Outcome::info(ErrorCode::Lost.with(answer)),
+            OutcomeKind::Lost => Outcome::info(ErrorCode::Lost.with(answer)),
             OutcomeKind::Info => Outcome::info(answer.to_string()),
             OutcomeKind::Next => {
                 let found = self

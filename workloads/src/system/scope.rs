@@ -2,7 +2,7 @@
 
 use std::num::{NonZeroU8, NonZeroU32};
 
-use nemesis::lab::MAX_NODES;
+use nemesis::backend::lab::MAX_NODES;
 use nemesis::plan::specs_named;
 use serde::Deserialize;
 

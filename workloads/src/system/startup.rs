@@ -1,9 +1,8 @@
 //! The keys of `[node]` that make nodes differ: their ports, their arguments, and the order of their first starts.
 
-use std::collections::BTreeMap;
-
 use serde::Deserialize;
 
+use super::node::Node;
 use super::ports::Port;
 use super::template::Template;
 
@@ -38,38 +37,33 @@ impl StartArgs {
     }
 }
 
-/// How the nodes of the lab are started, beyond what [`Node`](super::Node) holds.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Startup {
-    /// Whether the nodes reach each other at 127.0.0.1, each on its own ports.
-    pub(crate) localhost: bool,
-    /// Whether the nodes may run as plain processes on a machine without namespaces.
-    pub(crate) loopback: bool,
-    /// The addresses that were reserved for the nodes, once they start as plain processes.
-    pub(crate) addresses: Option<nemesis::lab::internal::Addresses>,
-    /// The port for clients, if it differs from node to node.
-    pub(super) port: Option<Port>,
-    /// Further ports, by name.
-    pub(super) ports: BTreeMap<String, Port>,
-    pub(crate) run_in_data: bool,
-    pub(crate) args: StartArgs,
-    /// Whether each node's first start waits until the preceding nodes are serving requests.
-    pub(crate) in_turn: bool,
-    /// The pattern of the functions that may be held.
-    pub(crate) functions: Option<String>,
-}
+impl Node {
+    /// The port on which the first node serves clients, or 0 if the file has none.
+    pub(crate) fn first_port(&self) -> u16 {
+        self.port.at(0).unwrap_or(0)
+    }
 
-impl Startup {
-    /// Whether the system file sets none of the `[node]` keys that this struct holds.
+    /// Whether the port for clients differs from node to node.
+    pub(super) fn has_own_ports(&self) -> bool {
+        !matches!(self.port, Port::Same(_))
+    }
+
+    /// Whether each node's first start waits until the preceding nodes are serving requests.
+    pub(crate) fn in_turn(&self) -> bool {
+        self.start_in_turn.unwrap_or(!self.args.join.is_empty())
+    }
+
+    /// Whether all nodes start at once, in their own directories, with the same port and arguments.
     pub(super) fn is_plain(&self) -> bool {
-        !(self.localhost || self.run_in_data || self.in_turn)
-            && self.all_ports().next().is_none()
+        !(self.localhost || self.run_in_data || self.in_turn())
+            && !self.has_own_ports()
+            && self.ports.is_empty()
             && self.args.templates().next().is_none()
     }
 
     /// Whether a new cluster is started differently from one that restarts.
     pub(crate) fn has_first_start(&self) -> bool {
-        self.args.has_first_start() || self.in_turn
+        self.args.has_first_start() || self.in_turn()
     }
 
     fn all_ports(&self) -> impl Iterator<Item = (String, &Port)> {
@@ -77,18 +71,16 @@ impl Startup {
             .ports
             .iter()
             .map(|(name, port)| (format!("port.{name}"), port));
-        (self.port.iter().map(|port| ("port".to_owned(), port))).chain(further)
+        std::iter::once(("port".to_owned(), &self.port)).chain(further)
     }
 
     /// Returns the `port` and `port.NAME` placeholders of the node at `place`, with their values. The client port comes
-    /// first. Its value is the `shared` argument, unless the file gives each node its own client port.
-    pub(crate) fn ports_at(&self, shared: u16, place: usize) -> Vec<(String, u16)> {
-        let shared = self.port.is_none().then(|| ("port".to_owned(), shared));
+    /// first.
+    pub(crate) fn ports_at(&self, place: usize) -> Vec<(String, u16)> {
         // The fallback to 0 is never used, because `require_ports` rejects a cluster in which a node lacks a port.
-        let own = self
-            .all_ports()
-            .map(|(name, port)| (name, port.at(place).unwrap_or(0)));
-        shared.into_iter().chain(own).collect()
+        self.all_ports()
+            .map(|(name, port)| (name, port.at(place).unwrap_or(0)))
+            .collect()
     }
 
     /// The length of the shortest list of ports, which limits the number of nodes. `None` if no port is given as a

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::Encoding;
 use super::pointer::{Filter, Pointer, plain};
-use super::shell::quoted;
+use nemesis::os::shell::quoted;
 
 /// A string with `{placeholders}`. `{{` and `}}` stand for literal braces.
 ///

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use nemesis::os::internal::ServerName;
+use nemesis::os::https::ServerName;
 use serde::Deserialize;
 
 use super::DriverKind;
@@ -39,8 +39,14 @@ impl Tls {
         is_dns_name(name).then_some(name.as_str())
     }
 
-    pub(super) fn check(&self, driver: DriverKind, is_program: bool) -> Result<(), Problem> {
-        if self.is_required() && !is_program && !matches!(driver, DriverKind::Https | DriverKind::Postgres) {
+    pub(super) fn check(&self, driver: DriverKind) -> Result<(), Problem> {
+        if self.is_required()
+            && !driver.is_program()
+            && !matches!(
+                driver,
+                DriverKind::Https | DriverKind::Grpcs | DriverKind::Postgres
+            )
+        {
             let message = "this driver has no TLS: set `driver` to \"https\", \"grpcs\" or \"postgres\", or remove [tls]";
             return Err(Problem::new("tls", "", message));
         }

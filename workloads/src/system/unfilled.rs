@@ -8,7 +8,7 @@ use super::check::{LEADER_PLACEHOLDERS, special_placeholders};
 use super::operation::{BodyTemplate, CallTemplate, Operation};
 use super::rules::Rule;
 use super::template::braced_names;
-use super::{JsonTemplate, Pointer, SystemSpec};
+use super::{JsonTemplate, Pointer, System};
 
 /// The strings in one table of the system file that may contain placeholders.
 #[derive(Default)]
@@ -43,6 +43,13 @@ impl Texts {
             if let Some(BodyTemplate::Json(json)) = body {
                 self.add_json(json);
             }
+        }
+        if let CallTemplate::Rpc {
+            metadata, message, ..
+        } = call
+        {
+            self.literal.extend(metadata.keys().cloned());
+            message.iter().for_each(|json| self.add_json(json));
         }
         for rule in rules {
             self.filled.extend(rule.pointers().map(Pointer::to_string));
@@ -85,7 +92,7 @@ impl Texts {
     }
 }
 
-impl SystemSpec {
+impl System {
     /// Returns the name of each table that has an unreplaced placeholder, with a description of the problem.
     pub(crate) fn unfilled_placeholders(&self) -> Vec<(String, String)> {
         let mut tables: Vec<(String, Texts, Vec<&str>)> = Vec::new();
@@ -147,7 +154,7 @@ mod tests {
     fn placeholder_that_stays_in_a_request_or_rule_is_reported() {
         let problems = |set: &str| {
             let text = format!("name = 's'\nready.path = '/'\n[operation.set]\npath = '/'\n{set}");
-            let system = SystemSpec::parse(&text, std::path::Path::new("s.toml")).unwrap();
+            let system = System::parse(&text, std::path::Path::new("s.toml")).unwrap();
             Vec::from_iter(
                 system
                     .unfilled_placeholders()

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use checker::ModelName;
 use parking_lot::Mutex;
 
-use super::{DEFAULT, Say, Workload, all, plainly};
+use super::{DEFAULT, Load, Say, Workload, all, plainly};
 use crate::exercise::EXERCISE;
-use crate::generator::Invocation;
-use crate::system::{Outcome, System, SystemSpec};
+use crate::generator::{Context, Generator, Invocation, Next};
+use crate::system::{Outcome, System};
 
 /// The workload that a run uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl AnyWorkload {
     }
 
     /// Every built-in workload, and then those that the file of `system` defines.
-    pub(crate) fn all_of(system: &SystemSpec) -> impl Iterator<Item = Self> {
+    pub(crate) fn all_of(system: &System) -> impl Iterator<Item = Self> {
         (all()
             .filter(|it| !system.workloads.contains_key(it.name))
             .map(Self::BuiltIn))
@@ -37,7 +37,7 @@ impl AnyWorkload {
     }
 
     /// What its name means for `system`, whose `[workload.exercise]` comes before `[exercise]`.
-    pub(crate) fn resolved(self, system: &SystemSpec) -> Self {
+    pub(crate) fn resolved(self, system: &System) -> Self {
         match self {
             Self::Own(EXERCISE) if !system.workloads.contains_key(EXERCISE) => Self::Exercise,
             other => other,
@@ -96,7 +96,7 @@ impl AnyWorkload {
     }
 }
 
-/// Names of workloads and functions are `'static` in the public API, so each is leaked once.
+/// Names of workloads and functions are `'static`, so each is leaked once.
 pub(super) fn interned(name: &str) -> &'static str {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock();
@@ -105,4 +105,23 @@ pub(super) fn interned(name: &str) -> &'static str {
         names.insert(name);
         name
     })
+}
+
+/// A load without operations.
+pub(crate) struct NoLoad;
+
+impl Generator for NoLoad {
+    fn next(&mut self, _context: Context) -> Next {
+        Next::Done
+    }
+}
+
+impl Load for NoLoad {
+    fn final_reads(&self, _node: usize) -> Vec<Invocation> {
+        Vec::new()
+    }
+
+    fn shares(&self) -> Vec<(&'static str, f64)> {
+        Vec::new()
+    }
 }

@@ -29,7 +29,6 @@ pub(crate) mod probe;
 mod queue;
 mod random_steps;
 mod registers;
-mod released;
 mod rw_register;
 mod scan;
 mod set;
@@ -45,7 +44,7 @@ use std::fmt;
 
 use checker::history::Value;
 
-pub(crate) use any::AnyWorkload;
+pub(crate) use any::{AnyWorkload, NoLoad};
 pub(crate) use broker::{BROKER, Drain};
 pub(crate) use own::{OwnWorkload, invocation_of};
 pub(crate) use scan::scan_request;
@@ -101,9 +100,6 @@ static ALL: &[&Workload] = &[
     &scan::SCAN,
     &WRITE_ONCE,
 ];
-
-/// The 16 workloads of the first release, the default first. [`Workload::named`] also finds the later ones.
-pub static WORKLOADS: [&Workload; 16] = *ALL.first_chunk().expect("no workload is ever removed");
 
 /// Every workload, the default first.
 pub(crate) fn all() -> impl Iterator<Item = &'static Workload> {
@@ -188,7 +184,6 @@ pub trait Load: Generator {
     }
 
     /// Takes the next such operation out of turn, if this is a user's own workload and one is coming.
-    #[doc(hidden)]
     fn retry(&mut self, _retry: Retry<'_>) -> Option<Invocation> {
         None
     }
@@ -196,22 +191,17 @@ pub trait Load: Generator {
     /// Reserves and returns a key number or a value that this load would have used, and now never will. The probes of
     /// an audit, which test whether the store still serves each operation, use it instead. Returns `None` if the load
     /// has none to spare.
-    #[doc(hidden)]
     fn reserve(&mut self, _wanted: Unused<'_>) -> Option<i64> {
         None
     }
 }
 
-/// Other crates cannot name [`Retry`], so they can neither call nor override [`Load::retry`].
-mod sealed {
-    /// A request to repeat the operation `f`, on `key` or on any key.
-    #[derive(Debug, Clone, Copy)]
-    pub struct Retry<'a> {
-        pub(crate) f: &'static str,
-        pub(crate) key: Option<&'a str>,
-    }
+/// A request to repeat the operation `f`, on `key` or on any key.
+#[derive(Debug, Clone, Copy)]
+pub struct Retry<'a> {
+    pub(crate) f: &'static str,
+    pub(crate) key: Option<&'a str>,
 }
-pub(crate) use sealed::Retry;
 
 /// What a workload needs most in order to show its bugs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::any::{AnyWorkload, interned};
 use super::{Load, Retry};
 use crate::generator::{Context, Generator, Invocation, Next, at_once};
-use crate::system::{ProgramCommand, SystemSpec};
+use crate::system::{ProgramCommand, System};
 
 /// How many operations are fetched at once.
 const BATCH: usize = 256;
@@ -44,11 +44,7 @@ pub(crate) struct OwnWorkload {
 
 impl OwnWorkload {
     /// Starts the program of `workload` briefly, to check that it works and fits `system`. `None` for a built-in one.
-    pub(crate) fn examine(
-        workload: AnyWorkload,
-        system: &SystemSpec,
-        seed: u64,
-    ) -> Result<Option<Arc<Self>>> {
+    pub(crate) fn examine(workload: AnyWorkload, system: &System, seed: u64) -> Result<Option<Arc<Self>>> {
         let AnyWorkload::Own(name) = workload else {
             return Ok(None);
         };
@@ -60,7 +56,7 @@ impl OwnWorkload {
         Ok(Some(Arc::new(own)))
     }
 
-    fn sample(command: ProgramCommand, system: &SystemSpec, seed: u64) -> Result<Self> {
+    fn sample(command: ProgramCommand, system: &System, seed: u64) -> Result<Self> {
         let mut program = command.start_first()?;
         let greeting = program.greeting().clone();
         ensure!(

@@ -129,11 +129,11 @@ impl Load for FreshKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::system::SystemSpec;
+    use crate::system::System;
 
     #[test]
     fn no_key_is_written_twice_and_refused_writes_are_read_too() {
-        let system = SystemSpec::find("kvnode").expect("built in");
+        let system = System::find("kvnode").expect("built in");
         let mut load = FreshKeys::new(&LoadOptions::for_system(&system, 1, 10, 400));
         let (context, mut written) = (Context::at(0, 0, 0), BTreeSet::new());
         for outcome in [Outcome::DONE, Outcome::fail("refused")].iter().cycle().take(500) {
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn final_reads_leave_out_the_writes_of_a_worker_that_was_already_disconnected() {
-        let system = SystemSpec::find("kvnode").expect("built in");
+        let system = System::find("kvnode").expect("built in");
         let mut load = FreshKeys::new(&LoadOptions::for_system(&system, 1, 10, 400));
         let unsent = || Outcome::fail("connection refused");
         for (worker, key, outcome) in [

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value as Json;
-use workloads::workload::Workload;
+use workloads::Workload;
 
 use crate::leftovers::all_gone;
 use crate::program::{folder, said, workloads};
@@ -129,7 +129,7 @@ fn completions(dir: &Path, f: &str) -> Vec<(String, String)> {
 
 #[test]
 fn every_workload_runs_through_a_program() {
-    let list = workloads::list::text();
+    let list = workloads::cli::list::text();
     let section = list
         .lines()
         .skip_while(|line| !line.starts_with("workloads,"))
@@ -283,7 +283,7 @@ fn placeholders_reach_the_program() {
         .arg(file)
         .output();
     let (code, _, errors) = said(&output.expect("starts"));
-    let [first, second] = [0, 1].map(nemesis::lab::address_of);
+    let [first, second] = [0, 1].map(nemesis::backend::lab::address_of);
     let expected = format!("exited with status 0: n1/2 {first} 1 {first}:1 of {first}:1,{second}:1;");
     assert!(code == Some(255) && errors.contains(&expected), "{errors}");
 }
@@ -302,7 +302,7 @@ fn program_can_name_the_nodes_of_a_role() {
         .arg(file)
         .output();
     let (_, _, errors) = said(&output.expect("starts"));
-    let first = nemesis::lab::address_of(0);
+    let first = nemesis::backend::lab::address_of(0);
     assert!(
         errors.contains(&format!("status 0: {first}:9000 {first} 2;")),
         "{errors}"

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use nemesis::plan::Plan;
+use nemesis::plan::FaultPlan;
 use serde_json::json;
 
 use crate::program::{folder, said, workloads};
@@ -73,12 +73,12 @@ fn roles_are_started_and_actions_are_recorded_and_replayed() {
     );
 
     let saved = dir.path().join("saved.json");
-    let mut plan = Plan::from_json(&read(first.join("plan.json"))).expect("a plan");
+    let mut plan = FaultPlan::from_json(&read(first.join("plan.json"))).expect("a plan");
     // A slow machine may not reach the later steps in time.
     let note = plan
         .steps
         .iter()
-        .position(|step| step.fault.action() == Some("note"));
+        .position(|step| step.fault.kind.action() == Some("note"));
     plan.steps.truncate(note.expect("a note was planned") + 1);
     fs::write(&saved, plan.to_json()).expect("written");
     let (code, text, again) = run(dir.path(), &format!("{flags} --plan {}", saved.display()));

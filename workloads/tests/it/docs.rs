@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use workloads::cli::{one_line, parse};
-use workloads::config::DEFAULT_FAULTS;
-use workloads::workload::Workload;
+use workloads::cli::{check, one_line};
+use workloads::{DEFAULT_FAULTS, Workload};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -230,13 +229,9 @@ fn every_command_in_the_docs_can_be_typed() {
             let Line::Code(line) = line else { continue };
             let Some(arguments) = typed(line) else { continue };
             count += 1;
-            // The released `Command` has no `init`, so `parse` rejects it, but only after it has accepted the
-            // arguments.
-            let is_init = arguments.first().is_some_and(|command| command == "init");
-            let parsed = parse(std::iter::once("workloads".to_owned()).chain(arguments));
+            let parsed = check([vec!["workloads".to_owned()], arguments].concat());
             if let Err(error) = parsed
                 && error.use_stderr()
-                && !(is_init && error.kind() == clap::error::ErrorKind::InvalidSubcommand)
             {
                 panic!("{}:{number}: {line}: {}", page.display(), one_line(&error));
             }
@@ -250,7 +245,7 @@ fn the_catalogue_of_workloads_is_the_codes() {
     let text = fs::read_to_string(Path::new(ROOT).join("docs/workloads.md")).expect("the page");
     let table = text.lines().skip_while(|line| !line.starts_with("| workload |"));
     let rows: BTreeSet<&str> = table.skip(2).take_while(|line| line.starts_with('|')).collect();
-    let list = workloads::list::text();
+    let list = workloads::cli::list::text();
     let listed = list.lines().skip_while(|line| !line.starts_with("workloads,"));
     let expected: BTreeSet<String> = listed
         .skip(1)

@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use nemesis::Fault;
 use nemesis::control::{Answer, Client, Question};
-use nemesis::{Applied, FaultId, Healed, Undone};
+use nemesis::{Applied, FaultId, FaultSpec, Healed, Undone};
 
 use crate::program::{said, workloads};
 
@@ -38,7 +37,7 @@ impl Cluster {
     }
 
     fn apply(&self, json: &str) -> Applied {
-        let fault: Fault = serde_json::from_str(json).expect("a fault");
+        let fault: FaultSpec = serde_json::from_str(json).expect("a fault");
         match self.ask(&Question::Apply { fault, lasting: None }) {
             Answer::Applied(applied) => {
                 assert!(applied.bit, "{json} had no effect: {applied:?}");
@@ -75,7 +74,7 @@ impl Drop for Cluster {
     }
 }
 
-fn seen(applied: &[nemesis::probe::Probe]) -> String {
+fn seen(applied: &[nemesis::fault::probe::Probe]) -> String {
     let all: Vec<String> = applied.iter().map(ToString::to_string).collect();
     all.join("; ")
 }

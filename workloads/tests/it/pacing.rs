@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use nemesis::Plan;
+use nemesis::FaultPlan;
 use serde_json::Value;
 
 use crate::program::{folder, said, workloads};
@@ -26,7 +26,7 @@ pub(crate) fn fragile_with(dir: &Path, tables: &str) -> String {
 pub(crate) struct Run {
     pub(crate) out: String,
     pub(crate) results: Value,
-    pub(crate) plan: Plan,
+    pub(crate) plan: FaultPlan,
 }
 
 /// A run with these flags, which must exit with `code`.
@@ -47,7 +47,7 @@ pub(crate) fn latest_run(dir: &Path, out: String) -> Run {
     Run {
         out,
         results: serde_json::from_str(&read("results.json")).expect("JSON"),
-        plan: Plan::from_json(&read("plan.json")).expect("a plan"),
+        plan: FaultPlan::from_json(&read("plan.json")).expect("a plan"),
     }
 }
 

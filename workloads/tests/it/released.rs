@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use nemesis::plan::Plan;
-use workloads::system::System;
+use nemesis::plan::FaultPlan;
+use workloads::System;
 
 use crate::program::folder;
 
@@ -79,7 +79,7 @@ fn fault_plans_open_whole() {
     for run in ["run-valid", "run-illegal", "run-triggered"] {
         unpack(&format!("data/{run}.tar.gz"), dir.path());
         let text = fs::read_to_string(dir.path().join(run).join("run/plan.json")).expect("unpacked");
-        let plan = Plan::from_json(&text).expect("a plan");
+        let plan = FaultPlan::from_json(&text).expect("a plan");
         let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect("JSON");
         assert_eq!(json(&plan.to_json())["steps"], json(&text)["steps"]);
     }

@@ -144,8 +144,7 @@ fn results_of_every_verdict_are_as_their_schema_says() {
         let results: Value =
             serde_json::from_slice(&fs::read(run.join("results.json")).expect("read")).expect("JSON");
         assert_eq!(results["valid"], valid, "{name}");
-        let read =
-            workloads::campaign::Results::read(&run).unwrap_or_else(|error| panic!("{name}: {error:#}"));
+        let read = workloads::Results::read(&run).unwrap_or_else(|error| panic!("{name}: {error:#}"));
         assert_eq!(results["analysis"]["operations"], read.operations(), "{name}");
         assert_eq!(read.anomaly().is_some(), code == 1, "{name}");
         assert_eq!(
@@ -411,7 +410,7 @@ fn every_benchmark_bug_expects_causes_that_a_diagnosis_can_name() {
     let expected = table("ci/bugs/rows.toml");
     let rows = expected["row"].as_object().expect("a table").iter();
     let rows = rows.map(|(name, row)| (name.as_str(), &row["causes"]));
-    let bugs = workloads::scorecard::BUGS
+    let bugs = workloads::BUGS
         .iter()
         .map(|bug| (bug.name, &expected["planted"][bug.name]["causes"]));
     for (name, causes) in rows.chain(bugs) {

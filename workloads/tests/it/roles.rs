@@ -160,7 +160,7 @@ for command in itertools.cycle(['PING', 'TIME']):
         .expect(&out);
     assert!(read(dir, "n3/exchanges.json").contains("\"TIME\""));
     let log = read(dir, "n3/node.log");
-    let (killed, _) = log.rsplit_once(nemesis::internal::RESTART_LINE).expect(&log);
+    let (killed, _) = log.rsplit_once(nemesis::os::node_log::RESTART_LINE).expect(&log);
     let previous = if trapped.starts_with("PING") {
         "TIME"
     } else {

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use workloads::system::System;
+use workloads::System;
 
 use crate::schema::{Validator, published};
 

@@ -28,9 +28,13 @@ pub(crate) fn plan(dir: &Path, length: &str, steps: &[(&str, &str, Value)]) -> S
 }
 
 fn outcomes(run: &Run) -> Vec<Outcome> {
-    let triggers = run.plan.steps.iter().filter_map(|step| step.fault.trigger());
+    let triggers = run
+        .plan
+        .steps
+        .iter()
+        .filter_map(|step| step.fault.trigger.clone());
     triggers
-        .map(|(trigger, _)| trigger.outcome.expect("it is recorded"))
+        .map(|trigger| trigger.outcome.expect("it is recorded"))
         .collect()
 }
 
@@ -154,7 +158,7 @@ fn a_fault_lands_inside_the_disk_call_and_a_replay_waits_for_it_again() {
             assert!(recorded.starts_with(detail), "{recorded}");
             let log = fs::read_to_string(dir.path().join("store/latest/n1/node.log")).expect("a log");
             let first_life = log
-                .split_once(nemesis::internal::RESTART_LINE)
+                .split_once(nemesis::os::node_log::RESTART_LINE)
                 .expect("a restart")
                 .0
                 .trim_end();

@@ -39,7 +39,7 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "DURATION", value_parser = limits::duration)]
     time_limit: Option<Duration>,
     /// Memory limit per case. Default: 1G, or 4G for transactions.
-    #[arg(long, value_parser = limits::bytes)]
+    #[arg(long, value_parser = units::size)]
     memory_limit: Option<u64>,
     /// Save each history in this directory, for other checkers.
     #[arg(long, value_name = "DIR")]

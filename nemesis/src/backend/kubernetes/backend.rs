@@ -43,7 +43,6 @@ pub struct Pods {
 
 /// A node at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PodState {
     /// The node, named after its first pod.
     pub node: NodeId,

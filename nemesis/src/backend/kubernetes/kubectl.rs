@@ -25,7 +25,6 @@ pub struct Kubectl {
 
 /// Why a request to Kubernetes failed. Each message is one line.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum KubectlError {
     /// kubectl could not be started.
     #[error("cannot run kubectl: {0}; install it and add it to PATH")]

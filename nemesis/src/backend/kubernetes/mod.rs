@@ -33,7 +33,6 @@ pub const DELETE_POD: &str = "delete-pod";
 
 /// Why pods cannot be tested. Each message is one line.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PodsError {
     /// A request failed.
     #[error(transparent)]

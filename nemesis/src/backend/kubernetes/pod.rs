@@ -24,7 +24,6 @@ const START_FAILURES: [&str; 3] = [
 /// Why a pod or one of its containers has not started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct Stall {
     /// One line that names the pod and the cause.
     pub message: String,

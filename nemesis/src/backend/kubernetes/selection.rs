@@ -22,7 +22,6 @@ const HEADING: &str = "Kubernetes";
 /// Flags that name existing pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
 #[group(skip)]
-#[non_exhaustive]
 pub struct PodFlags {
     /// The namespace. Nothing outside it is touched
     #[arg(long, value_name = "NS", help_heading = HEADING)]
@@ -370,7 +369,7 @@ impl Selection {
             self.kubectl.namespace(),
             self.kubectl.context()
         );
-        match crate::os::internal::confirm(&format!("Inject faults into these {place}?")) {
+        match crate::os::confirm(&format!("Inject faults into these {place}?")) {
             Some(true) => Ok(()),
             Some(false) => Err(PodsError::Unusable("not confirmed; nothing was changed".into())),
             None => Err(PodsError::Unusable(format!(

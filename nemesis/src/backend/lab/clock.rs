@@ -399,7 +399,7 @@ mod tests {
             .set(Some(ClockFault::Jump { offset_ms: -1500 }))
             .expect("writable");
         assert_eq!(read(), "-1.500000 x1\n");
-        let period = crate::fault::duration::Span::from_millis(1);
+        let period = units::Span::from_millis(1);
         clock
             .set(Some(ClockFault::Strobe {
                 offset_ms: 500,

@@ -1,7 +1,6 @@
 //! Errors at chosen calls: a hook sees each call that can fail, and decides its result.
 
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use nix::errno::Errno;
@@ -27,19 +26,19 @@ pub struct PendingCall {
 /// Returns a call's error, or else the most bytes that it may write.
 type Decide = dyn Fn(PendingCall) -> Result<u64, Errno> + Send + Sync;
 
+/// Decides which calls of a simulated disk fail.
 #[derive(Clone)]
-pub(crate) struct ErrorHook(pub(crate) Arc<AssertUnwindSafe<Box<Decide>>>);
+pub struct ErrorHook(pub(crate) Arc<Decide>);
+
+impl ErrorHook {
+    /// `decide` returns a call's error, or the most bytes that it may write.
+    pub fn new(decide: impl Fn(PendingCall) -> nix::Result<u64> + Send + Sync + 'static) -> ErrorHook {
+        ErrorHook(Arc::new(decide))
+    }
+}
 
 impl fmt::Debug for ErrorHook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ErrorHook")
     }
 }
-
-impl PartialEq for ErrorHook {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Eq for ErrorHook {}

@@ -1,12 +1,11 @@
 //! One lab node: its network namespace, log and processes.
 
-use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -24,9 +23,9 @@ use parking_lot::{Condvar, Mutex};
 use crate::backend::BackendError;
 use crate::backend::lab::clock::Clock;
 use crate::backend::lab::disk::{Disk, Interrupt};
-use crate::backend::lab::launch::{Commands, Launch, NodeExtras};
+use crate::backend::lab::spec::{Commands, Launch, NodeSpec};
 use crate::backend::lab::tracer::Tracer;
-use crate::fault::node::{EndStatus, NodeId, NodeState};
+use crate::fault::node::{EndStatus, NodeState};
 use crate::fault::probe::FORCED_STOP;
 use crate::os::namespace::Namespace;
 use crate::os::node_log::mark_restart;
@@ -36,38 +35,6 @@ use crate::os::process_tree::ProcessTree;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of log lines shown when a node does not start.
 const LOG_LINES: usize = 20;
-
-/// A node to be run in the lab.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeSpec {
-    /// Its name.
-    pub id: NodeId,
-    /// The program.
-    pub program: PathBuf,
-    /// Its arguments. Node addresses are known in advance: see
-    /// [`address_of`](crate::backend::lab::address_of).
-    pub args: Vec<OsString>,
-    /// Environment variables besides the inherited ones. Proxy variables are not inherited.
-    pub env: Vec<(OsString, OsString)>,
-    /// Its working directory, created if missing.
-    pub dir: PathBuf,
-    /// Its data directory. Faults may damage the contents, and replacing the node deletes them. A simulated
-    /// disk is mounted here.
-    pub data: PathBuf,
-    /// The file that its standard output and standard error are appended to.
-    pub log: PathBuf,
-    /// The ports to forward from the host's loopback.
-    pub forward: Vec<Forwarding>,
-}
-
-/// A mapping from a port on the host's loopback to a port of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Forwarding {
-    /// The node's port.
-    pub port: u16,
-    /// The host's port; 0 selects any free port.
-    pub host_port: u16,
-}
 
 /// The state of a node's process.
 #[derive(Debug)]
@@ -80,18 +47,11 @@ enum Process {
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) spec: NodeSpec,
-    first: Commands,
-    /// What replaces `first` once the node's data was wiped.
-    rejoin: Option<Commands>,
     was_wiped: AtomicBool,
     /// True from the node's creation, or from a wipe of its data, until its next start.
     is_new: AtomicBool,
-    pub(super) is_deferred: bool,
-    runs_in_data: bool,
     /// The index of the current version. It changes only while the node is dead.
     version: AtomicUsize,
-    /// See [`NodeExtras`].
-    prepare_within: Duration,
     prepared: AtomicBool,
     /// `None` on the loopback network.
     namespace: Option<Namespace>,
@@ -157,28 +117,16 @@ impl FileIdentity {
 impl Machine {
     pub(crate) fn new(
         spec: NodeSpec,
-        extras: NodeExtras,
         namespace: Option<Namespace>,
         disk: Option<Disk>,
         clock: Option<Clock>,
     ) -> Arc<Machine> {
-        let mut main = Launch::new(spec.program.clone(), spec.args.clone(), spec.env.clone());
-        (main.user, main.first_args) = (extras.user, extras.first_args);
-        let first = std::iter::once(main).chain(extras.processes).collect();
         Arc::new(Machine {
-            tracer: (extras.functions).map(|pattern| Tracer::new(spec.id.clone(), pattern)),
+            tracer: (spec.functions.clone()).map(|pattern| Tracer::new(spec.id.clone(), pattern)),
             spec,
-            first: Commands {
-                prepare: extras.prepare,
-                versions: std::iter::once(first).chain(extras.upgrades).collect(),
-            },
-            rejoin: extras.rejoin,
             was_wiped: AtomicBool::new(false),
             is_new: AtomicBool::new(true),
-            is_deferred: extras.is_deferred,
-            runs_in_data: extras.runs_in_data,
             version: AtomicUsize::new(0),
-            prepare_within: extras.prepare_within,
             prepared: AtomicBool::new(false),
             tree: namespace
                 .as_ref()
@@ -238,10 +186,11 @@ impl Machine {
 
     pub(super) fn commands(&self) -> &Commands {
         let rejoin = self
+            .spec
             .rejoin
             .as_ref()
             .filter(|_| self.was_wiped.load(Ordering::Relaxed));
-        rejoin.unwrap_or(&self.first)
+        rejoin.unwrap_or(&self.spec.commands)
     }
 
     /// Called when the data of the dead node is wiped. The next start runs the initialisation commands again.
@@ -258,7 +207,7 @@ impl Machine {
         }
         for launch in &self.commands().prepare {
             let mut child = self.spawn(spawner, launch, None, None)?.child;
-            let deadline = Instant::now() + self.prepare_within;
+            let deadline = Instant::now() + self.spec.prepare_within;
             let how = loop {
                 match child
                     .try_wait()
@@ -270,7 +219,7 @@ impl Machine {
                     None => {
                         self.kill_tree(Some(pid_of(&child)))?;
                         drop(child.wait());
-                        break Some(format!("did not finish within {:?}", self.prepare_within));
+                        break Some(format!("did not finish within {:?}", self.spec.prepare_within));
                     }
                 }
             };
@@ -321,7 +270,7 @@ impl Machine {
     }
 
     fn same_program(&self) -> std::io::Result<()> {
-        let Some(now) = FileIdentity::of(&self.spec.program) else {
+        let Some(now) = FileIdentity::of(&self.spec.commands.versions[0][0].program) else {
             return Ok(());
         };
         if *self.program.get_or_init(|| now) == now {
@@ -344,7 +293,11 @@ impl Machine {
         command
             .args(first_args.unwrap_or(&launch.args))
             .envs(launch.env.iter().cloned())
-            .current_dir(if self.runs_in_data { &spec.data } else { &spec.dir });
+            .current_dir(if self.spec.runs_in_data {
+                &spec.data
+            } else {
+                &spec.dir
+            });
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.tree.prepare(&mut command);
         if let Some(clock) = &self.clock {
@@ -444,7 +397,10 @@ impl Machine {
 
     /// The index of the current version, and the number of versions.
     pub(crate) fn version(&self) -> (usize, usize) {
-        (self.version.load(Ordering::Relaxed), self.first.versions.len())
+        (
+            self.version.load(Ordering::Relaxed),
+            self.spec.commands.versions.len(),
+        )
     }
 
     fn launches(&self) -> &[Launch] {
@@ -455,13 +411,13 @@ impl Machine {
     /// environment, or the node uses the directory as its working directory.
     pub(crate) fn names_its_data(&self) -> bool {
         let data = &self.spec.data;
-        let mut words = (self.first.versions.iter().flatten()).flat_map(|launch| {
+        let mut words = (self.spec.commands.versions.iter().flatten()).flat_map(|launch| {
             launch
                 .args
                 .iter()
                 .chain(launch.env.iter().map(|(_, value)| value))
         });
-        self.runs_in_data || words.any(|word| word.to_string_lossy().contains(&*data.to_string_lossy()))
+        self.spec.runs_in_data || words.any(|word| word.to_string_lossy().contains(&*data.to_string_lossy()))
     }
 
     /// Sends SIGTERM to the node's process group, kills what is left after [`TIMEOUT`], and selects the `version` for

@@ -11,16 +11,10 @@
 //!
 //! fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let handle = lab::enter()?; // before any thread; the caller stays outside
-//!     let node = NodeSpec {
-//!         id: "n1".parse()?,
-//!         program: "/usr/bin/python3".into(),
-//!         args: ["-m", "http.server", "8000"].map(Into::into).to_vec(),
-//!         env: Vec::new(),
-//!         dir: "store/n1".into(),
-//!         data: "store/n1/data".into(),
-//!         log: "store/n1/node.log".into(),
-//!         forward: vec![lab::Forwarding { port: 8000, host_port: 0 }],
-//!     };
+//!     let args = ["-m", "http.server", "8000"].map(Into::into).to_vec();
+//!     let program = lab::Launch::new("/usr/bin/python3".into(), args, Vec::new());
+//!     let mut node = NodeSpec::new("n1".parse()?, "store/n1".into(), program);
+//!     node.forward.push(lab::Forwarding { port: 8000, host_port: 0 });
 //!     let lab = Lab::start(handle, &LabOptions::default(), vec![node])?;
 //!     println!("curl http://{}", lab.forwarded(&"n1".parse()?, 8000).expect("just asked for"));
 //!     lab.stop();
@@ -37,9 +31,7 @@ mod error_hook;
 mod exchanges;
 mod forward;
 mod held_flows;
-#[doc(hidden)]
-pub mod internal;
-mod launch;
+mod instruments;
 mod localhost;
 mod loopback;
 mod machine;
@@ -48,6 +40,7 @@ mod netlink;
 mod recording;
 pub(crate) mod replies;
 mod sockets;
+mod spec;
 mod switch;
 mod tap;
 mod tcp;
@@ -59,23 +52,32 @@ use std::fs::{File, OpenOptions};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::backend::doctor;
 use crate::backend::linux::prober::Prober;
-use crate::backend::{BackendError, Unsupported};
+use crate::backend::{BackendError, Unsupported, doctor};
 use crate::fault::node::{NodeId, NodeState};
 use crate::os::namespace::{Namespace, probe_socket};
 
 pub use backend::LabBackend;
 pub use clock::can_be_fooled;
+pub use disk::CallKind;
+pub use disk::caller::calling_thread;
+pub use disk::gate::Catcher;
+pub use disk::step::CallStep;
+pub use enter::plain::enter_without_namespaces;
 pub use enter::{EnterError, LabHandle, enter};
-pub use launch::{Launch, NodeExtras};
-pub use machine::{Forwarding, NodeSpec};
+pub use error_hook::{ErrorHook, PendingCall};
+pub use exchanges::{ExchangeTrap, OnExchange};
+pub use loopback::{Addresses, Reservation, Routing, start_on_loopback, works_on_loopback};
+pub use replies::Replies;
+pub use spec::{Commands, DiskSpec, Forwarding, Launch, NodeSpec};
+pub use tap::{Fate, OnPacket, TappedPacket};
+pub use tcp::split_tcp;
 
 /// The maximum number of nodes in the lab's network.
 pub const MAX_NODES: usize = 250;
@@ -230,26 +232,12 @@ enum Network {
 
 impl Lab {
     /// Creates the network and starts the nodes. Returns once their processes are running, which may be
-    /// before they are ready: see [`Lab::wait_until`].
+    /// before they are ready: see [`Lab::wait_until`]. Each node is initialised and started before the next one.
     ///
     /// # Errors
     /// A [`LabError`]; nothing is then left running.
     pub fn start(handle: LabHandle, options: &LabOptions, specs: Vec<NodeSpec>) -> Result<Lab, LabError> {
-        let specs = specs.into_iter().map(|spec| (spec, NodeExtras::default()));
-        Lab::start_with(handle, options, specs.collect())
-    }
-
-    /// Like [`Lab::start`], for nodes that have several processes or must be initialised. Each node is initialised and
-    /// started before the next one.
-    ///
-    /// # Errors
-    /// As [`Lab::start`].
-    pub fn start_with(
-        handle: LabHandle,
-        options: &LabOptions,
-        specs: Vec<(NodeSpec, NodeExtras)>,
-    ) -> Result<Lab, LabError> {
-        let nodes: Vec<NodeId> = specs.iter().map(|(spec, _)| spec.id.clone()).collect();
+        let nodes: Vec<NodeId> = specs.iter().map(|spec| spec.id.clone()).collect();
         check_nodes(&nodes)?;
         let net = choose_net(options)?;
         let localhost = prepare_localhost(&specs, net)?;
@@ -265,7 +253,7 @@ impl Lab {
         if net == Net::Iptables {
             bridge::create(RUNNER).map_err(|errno| no_bridge(errno.into()))?;
         }
-        for (place, (spec, extras)) in specs.into_iter().enumerate() {
+        for (place, spec) in specs.into_iter().enumerate() {
             let address = address_of(place);
             let (namespace, device) = Namespace::new(|| {
                 net::loopback_up()?;
@@ -293,7 +281,7 @@ impl Lab {
             let disk = if options.simulated_disks {
                 Some(mount_disk(
                     &spec.data,
-                    &extras,
+                    &spec.disk,
                     disk::seed_of(options.seed, place),
                 )?)
             } else {
@@ -306,7 +294,7 @@ impl Lab {
                 ),
                 None => None,
             };
-            machines.push(machine::Machine::new(spec, extras, Some(namespace), disk, clock));
+            machines.push(machine::Machine::new(spec, Some(namespace), disk, clock));
         }
         let network = if net == Net::Iptables {
             let bridge =
@@ -364,7 +352,12 @@ impl Lab {
                 _handle: handle,
             }),
         };
-        for machine in lab.inner.machines.iter().filter(|machine| !machine.is_deferred) {
+        for machine in lab
+            .inner
+            .machines
+            .iter()
+            .filter(|machine| !machine.spec.is_deferred)
+        {
             machine.start(&lab.inner.spawner)?;
         }
         Ok(lab)
@@ -532,11 +525,8 @@ fn check_nodes(nodes: &[NodeId]) -> Result<(), LabError> {
 }
 
 /// If any node declares localhost ports, assigns the loopback ports and makes `localhost` resolve only to IPv4.
-fn prepare_localhost(
-    specs: &[(NodeSpec, NodeExtras)],
-    net: Net,
-) -> Result<Option<localhost::Localhost>, LabError> {
-    let ports = Vec::from_iter(specs.iter().map(|(_, extras)| &extras.localhost_ports[..]));
+fn prepare_localhost(specs: &[NodeSpec], net: Net) -> Result<Option<localhost::Localhost>, LabError> {
+    let ports = Vec::from_iter(specs.iter().map(|spec| &spec.localhost_ports[..]));
     let Some(localhost) = localhost::Localhost::new(&ports) else {
         return Ok(None);
     };
@@ -548,7 +538,7 @@ fn prepare_localhost(
         )
         .into());
     }
-    localhost::resolve_to_ipv4(&specs[0].0.dir)
+    localhost::resolve_to_ipv4(&specs[0].dir)
         .map_err(system("resolving localhost to 127.0.0.1 in the lab".into()))?;
     Ok(Some(localhost))
 }
@@ -592,8 +582,8 @@ fn no_bridge(source: std::io::Error) -> LabError {
     }
 }
 
-fn mount_disk(path: &Path, extras: &NodeExtras, seed: u64) -> Result<disk::Disk, LabError> {
-    disk::Disk::mount(path, extras, seed).map_err(|error| {
+fn mount_disk(path: &Path, spec: &DiskSpec, seed: u64) -> Result<disk::Disk, LabError> {
+    disk::Disk::mount(path, spec, seed).map_err(|error| {
         match OpenOptions::new().read(true).open(disk::DEVICE) {
             Err(device) => doctor::why_no_fuse(Path::new(disk::DEVICE), &device).into(),
             Ok(_) => system(format!("mounting a simulated disk at {}", path.display()))(error),
@@ -619,4 +609,22 @@ fn open_forward(
 
 fn system(what: String) -> impl FnOnce(std::io::Error) -> LabError {
     move |source| LabError::System { what, source }
+}
+
+/// Why this machine cannot run the lab in namespaces, if it cannot. Without TUN, the lab needs iptables, which does not
+/// serve a cluster that `needs_switch`.
+pub fn why_unavailable(needs_switch: bool) -> Option<Unsupported> {
+    static NO_NAMESPACES: OnceLock<Option<Unsupported>> = OnceLock::new();
+    let no_network = || {
+        let tun = LabOptions::default().tun;
+        let error = open_tun(&tun).err()?;
+        (needs_switch || !doctor::has_iptables()).then(|| doctor::why_no_tun(&tun, &error))
+    };
+    let no_namespaces = NO_NAMESPACES.get_or_init(enter::why_no_namespaces);
+    no_namespaces.clone().or_else(no_network)
+}
+
+/// Brings up the loopback device of this network namespace.
+pub fn loopback_up() -> std::io::Result<()> {
+    Ok(net::loopback_up()?)
 }

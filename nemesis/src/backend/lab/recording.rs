@@ -33,7 +33,7 @@ impl LabHandle {
 
 impl Lab {
     /// Ends the recording of a node's disk, and returns it. `None` unless
-    /// [`NodeExtras::record_limit`](super::NodeExtras::record_limit) was set.
+    /// [`DiskSpec::record_limit`](super::DiskSpec::record_limit) was set.
     pub fn take_trace(&self, node: &NodeId) -> Option<Trace> {
         self.machine(node).ok()?.with_disk(Disk::take_trace)?
     }

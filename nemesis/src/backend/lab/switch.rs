@@ -17,17 +17,16 @@ use nix::sys::time::TimeSpec;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::backend::DiskTrap;
 use crate::backend::lab::held_flows::{Forged, HeldFlows};
 use crate::backend::lab::localhost::Localhost;
 use crate::backend::lab::replies::Replies;
 use crate::backend::lab::tap::{Fate, Tap};
 use crate::backend::latch::ConnectionLatches;
 use crate::backend::linux::rules::{Board, Count, Rules};
-use crate::backend::overload;
-use crate::fault::duration::Span;
+use crate::backend::{DiskTrap, overload};
 use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::os::scheduling::be_punctual;
+use units::Span;
 
 /// The maximum number of packets read from one port before moving to the next.
 const BURST: usize = 64;
@@ -519,7 +518,7 @@ pub(super) fn draw(delay: &Delay, rng: &mut ChaCha8Rng) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::duration::Span;
+    use units::Span;
 
     #[test]
     fn delays_are_distributed_as_they_say() {

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::command::SshCommand;
 use crate::backend::linux::netfilter::Shell;
+use crate::os::shell::quoted;
 
 /// How long a script may take.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -208,15 +209,6 @@ impl Shell for Spare<'_> {
     fn run(&self, command: &[&str], input: Option<&str>) -> std::io::Result<String> {
         self.0.run(&[&["unshare", "--net"], command].concat(), input)
     }
-}
-
-/// Quotes a word for the shell.
-pub(super) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,+@%".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::connection::{Line, quoted};
+use super::connection::Line;
+use crate::os::shell::quoted;
 
 /// Directories that hold more than one program's data. Those above them are refused too.
 const SYSTEM: [&str; 18] = [

@@ -27,8 +27,9 @@ use crate::fault::node::{ClusterNode, NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, Damage};
 
+use crate::os::shell::quoted;
 use command::SshCommand;
-use connection::{Line, Spare, quoted};
+use connection::{Line, Spare};
 use data::DataDir;
 
 /// The interval between checks for machines that have lost their rules.

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use nemesis::backend::admin::{AdminClient, Endpoint, Requests};
 use nemesis::backend::{BackendError, Unsupported};
 use nemesis::fault::DiskFault;
-use nemesis::node::EndStatus;
-use nemesis::probe::{LinkProbe, Probe};
-use nemesis::requests::{Asker, Endpoint, Requests};
+use nemesis::fault::node::EndStatus;
+use nemesis::fault::probe::{LinkProbe, Probe};
 use nemesis::{Ability, Backend, Link, LinkMatrix, NodeId, NodeState};
 use parking_lot::Mutex;
 
@@ -274,7 +274,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn admin_client(&self, nodes: &[NodeId], requests: Requests) -> Asker {
+    pub(crate) fn admin_client(&self, nodes: &[NodeId], requests: Requests) -> AdminClient {
         let endpoint = |node: &NodeId| {
             let end = Endpoint {
                 url: format!("http://{}", self.address),
@@ -282,7 +282,7 @@ impl Store {
             };
             (node.clone(), end)
         };
-        Asker::new(requests, nodes.iter().map(endpoint).collect(), None).expect("an HTTP client")
+        AdminClient::new(requests, nodes.iter().map(endpoint).collect(), None).expect("an HTTP client")
     }
 
     pub(crate) fn has(&self, node: &NodeId) -> bool {

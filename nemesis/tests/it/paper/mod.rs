@@ -9,11 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use nemesis::effect::Effect;
-use nemesis::journal::Journal;
-use nemesis::node::EndStatus;
-use nemesis::requests::Requests;
-use nemesis::{Fault, Nemesis, NemesisError, NodeId, NodeState, Record};
+use nemesis::backend::admin::Requests;
+use nemesis::fault::effect::Effect;
+use nemesis::fault::node::EndStatus;
+use nemesis::{FaultSpec, Nemesis, NemesisError, NodeId, NodeState, Record};
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
@@ -56,10 +55,10 @@ impl Scene {
     fn nemesis_with(&self, requests: Requests) -> Nemesis {
         let backend = Paper::over(&self.nodes, &self.sheet);
         let mut nemesis = Nemesis::new(Box::new(backend), &self.journal(), 1).expect("a nemesis");
-        nemesis.set_asker(self.store.admin_client(&self.nodes, requests));
+        nemesis.set_admin(self.store.admin_client(&self.nodes, requests));
         // Keep this timeout short, because tests with a rejected member wait for all of it. It must still suffice for
         // an accepted member on a busy machine.
-        nemesis.set_member_patience(Duration::from_secs(2));
+        nemesis.set_member_timeout(Duration::from_secs(2));
         let records = Arc::clone(&self.records);
         nemesis.observe(move |record| records.lock().push(record.clone()));
         nemesis
@@ -70,9 +69,16 @@ impl Scene {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let fault = fault(json);
         let (effect, sentence) =
-            Effect::of(&fault, &self.nodes, self.nodes.first(), &mut rng).expect("it fits");
-        let (mut journal, _) = Journal::open(&self.journal()).expect("opens");
-        journal.begin(&fault, &effect, &sentence, None).expect("writes");
+            Effect::resolve(&fault.kind, &self.nodes, self.nodes.first(), &mut rng).expect("it fits");
+        let line = serde_json::json!({"do": "begin", "id": 1, "fault": fault, "effect": effect, "sentence": sentence});
+        std::fs::write(
+            self.journal(),
+            format!(
+                "{line}
+"
+            ),
+        )
+        .expect("written");
     }
 
     fn crashes(&self) -> Vec<NodeId> {
@@ -94,7 +100,7 @@ impl Scene {
     }
 }
 
-fn fault(json: &str) -> Fault {
+fn fault(json: &str) -> FaultSpec {
     serde_json::from_str(json).expect("a fault")
 }
 
@@ -116,7 +122,9 @@ fn who_was_replaced_and_not_taken_in_is_outside_until_he_is() {
     let scene = Scene::new(5);
     let mut nemesis = scene.nemesis();
     *scene.store.taking.lock() = Taking::Nobody;
-    let applied = nemesis.apply(&fault(REPLACE)).expect("it is out, at least");
+    let applied = nemesis
+        .inject(&fault(REPLACE), None)
+        .expect("it is out, at least");
     assert!(!applied.bit && !applied.over, "{applied:?}");
     assert!(!scene.store.has(&n(3)) && scene.sheet.lock().count("wipe n3") == 1);
     assert!(holds(&scene.journal()), "whoever comes next must know of it");
@@ -155,7 +163,7 @@ fn who_was_taken_in_late_keeps_his_data() {
     let mut nemesis = scene.nemesis();
     *scene.store.taking.lock() = Taking::Nobody;
     for json in [REPLACE, REMOVE] {
-        nemesis.apply(&fault(json)).expect("it is out, at least");
+        nemesis.inject(&fault(json), None).expect("it is out, at least");
     }
     // Simulate that the failed requests to add the nodes back took effect after all.
     for node in ["n2", "n3"] {
@@ -227,7 +235,7 @@ fn a_restart_whose_start_fails_is_tried_again() {
     let mut nemesis = scene.nemesis();
     // The start fails twice: in the restart, and in its rollback.
     scene.sheet.lock().failing.insert("start n2".to_owned(), 2);
-    let refused = nemesis.apply(&fault(r#"{"fault":"restart","target":"n2"}"#));
+    let refused = nemesis.inject(&fault(r#"{"fault":"restart","target":"n2"}"#), None);
     assert!(refused.is_err_and(|error| error.to_string().contains("not now")));
     assert!(!scene.sheet.lock().is_alive(&n(2)) && holds(&scene.journal()));
     scene.ticks_until(&mut nemesis, "it is started", |nemesis, sheet| {
@@ -242,7 +250,7 @@ fn who_is_paused_and_seems_to_run_is_resumed() {
     let mut nemesis = scene.nemesis();
     for _ in 0..2 {
         let paused = nemesis
-            .apply(&fault(r#"{"fault":"pause","target":"n2"}"#))
+            .inject(&fault(r#"{"fault":"pause","target":"n2"}"#), None)
             .expect("pauses");
         assert!(paused.bit, "{paused:?}");
         scene.sheet.lock().visited.insert(n(2));
@@ -263,7 +271,7 @@ fn who_dies_while_he_is_paused_has_crashed() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     nemesis
-        .apply(&fault(r#"{"fault":"pause","target":"n2"}"#))
+        .inject(&fault(r#"{"fault":"pause","target":"n2"}"#), None)
         .expect("pauses");
     scene.sheet.lock().crash(&n(2));
     assert!(nemesis.heal().expect("starts it").healed);
@@ -275,7 +283,7 @@ fn who_dies_while_he_is_paused_has_crashed() {
         r#"{"fault":"pause","target":"n3"}"#,
         r#"{"fault":"kill","target":"n3"}"#,
     ] {
-        nemesis.apply(&fault(json)).expect("applies");
+        nemesis.inject(&fault(json), None).expect("applies");
         scene.sheet.lock().crash(&n(3));
     }
     assert_eq!(scene.crashes(), [n(2), n(3)]);
@@ -296,9 +304,9 @@ fn what_is_over_and_cannot_be_undone_is_tried_again() {
     let mut nemesis = scene.nemesis();
     scene.sheet.lock().failing.insert("start n2".to_owned(), 1);
     let killed = nemesis
-        .apply_for(
+        .inject(
             &fault(r#"{"fault":"kill","target":"n2"}"#),
-            Duration::from_millis(1),
+            Some(Duration::from_millis(1)),
         )
         .expect("kills");
     assert!(killed.bit, "{killed:?}");
@@ -318,7 +326,7 @@ fn who_ends_for_a_bad_disk_has_not_crashed_and_starts_on_a_good_one() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     let errors = fault(r#"{"fault":"disk","target":"n2","disk":{"kind":"errors","write":0.2}}"#);
-    let broken = nemesis.apply(&errors).expect("breaks it");
+    let broken = nemesis.inject(&errors, None).expect("breaks it");
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
     assert!(nemesis.undo(broken.id).expect("it heals").healed);
@@ -326,7 +334,7 @@ fn who_ends_for_a_bad_disk_has_not_crashed_and_starts_on_a_good_one() {
 
     // A node may exit from a disk error just after the fault has ended. It is restarted although nothing is
     // left to undo.
-    let broken = nemesis.apply(&errors).expect("breaks it");
+    let broken = nemesis.inject(&errors, None).expect("breaks it");
     assert!(nemesis.undo(broken.id).expect("it heals").healed);
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
@@ -334,14 +342,16 @@ fn who_ends_for_a_bad_disk_has_not_crashed_and_starts_on_a_good_one() {
 
     // A node may also exit if it finds damaged files at startup, but not because of a slow disk.
     let damaged = nemesis
-        .apply(&fault(
-            r#"{"fault":"damage","target":"n1","damage":{"kind":"bit-flip","bits":1}}"#,
-        ))
+        .inject(
+            &fault(r#"{"fault":"damage","target":"n1","damage":{"kind":"bit-flip","bits":1}}"#),
+            None,
+        )
         .expect("damages it");
     nemesis
-        .apply(&fault(
-            r#"{"fault":"disk","target":"n3","disk":{"kind":"slow","fsync":"1s"}}"#,
-        ))
+        .inject(
+            &fault(r#"{"fault":"disk","target":"n3","disk":{"kind":"slow","fsync":"1s"}}"#),
+            None,
+        )
         .expect("slows it");
     nemesis.undo(damaged.id).expect("starts it");
     // A disk that was healed before its node started does not excuse an exit either.
@@ -361,7 +371,7 @@ fn who_died_just_before_he_was_to_be_killed_has_crashed() {
         (2, r#"{"fault":"restart","target":"n2"}"#),
     ] {
         scene.sheet.lock().crash(&n(node));
-        nemesis.apply(&fault(json)).expect("applies");
+        nemesis.inject(&fault(json), None).expect("applies");
     }
     assert_eq!(scene.crashes(), [n(1), n(2)]);
 }
@@ -386,18 +396,18 @@ fn a_fault_that_targets_only_dead_nodes_has_no_effect() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     nemesis
-        .apply(&fault(r#"{"fault":"kill","target":"n1"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"n1"}"#), None)
         .expect("kills");
     for json in [
         r#"{"fault":"pause","target":"n1"}"#,
         r#"{"fault":"kill","target":"n1"}"#,
         r#"{"fault":"partition","shape":"one n1"}"#,
     ] {
-        let applied = nemesis.apply(&fault(json)).expect("applies");
+        let applied = nemesis.inject(&fault(json), None).expect("applies");
         assert!(!applied.bit && applied.idle, "{applied:?}");
     }
     let both = nemesis
-        .apply(&fault(r#"{"fault":"pause","target":"n1,n2"}"#))
+        .inject(&fault(r#"{"fault":"pause","target":"n1,n2"}"#), None)
         .expect("applies");
     assert!(both.bit && !both.idle, "n2 feels it: {both:?}");
 }
@@ -406,19 +416,19 @@ fn a_fault_that_targets_only_dead_nodes_has_no_effect() {
 fn who_is_removed_may_end_and_is_back_when_that_is_undone() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    let removed = nemesis.apply(&fault(REMOVE)).expect("removes");
+    let removed = nemesis.inject(&fault(REMOVE), None).expect("removes");
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
     // Applying another fault does not restart the removed node.
     nemesis
-        .apply(&fault(r#"{"fault":"pause","target":"n3"}"#))
+        .inject(&fault(r#"{"fault":"pause","target":"n3"}"#), None)
         .expect("pauses");
     assert!(!scene.sheet.lock().is_alive(&n(2)));
     assert_eq!(scene.crashes(), []);
     nemesis.undo(removed.id).expect("takes it back");
     assert!(scene.sheet.lock().is_alive(&n(2)) && scene.store.has(&n(2)));
     // A panic counts as a crash, even on a removed node.
-    let removed = nemesis.apply(&fault(REMOVE)).expect("removes");
+    let removed = nemesis.inject(&fault(REMOVE), None).expect("removes");
     let panicked = NodeState::Dead {
         asked: false,
         status: Some(EndStatus::Exited(101)),
@@ -436,7 +446,7 @@ fn unconfirmed_removal_never_wipes_a_member() {
     let mut nemesis = scene.nemesis();
     *scene.store.taking.lock() = Taking::Broken;
     for (json, wipe) in [(REMOVE, "wipe n2"), (REPLACE, "wipe n3")] {
-        let applied = nemesis.apply(&fault(json)).expect("it is tried");
+        let applied = nemesis.inject(&fault(json), None).expect("it is tried");
         assert!(!applied.bit && nemesis.undo(applied.id).is_err());
         assert_eq!(scene.sheet.lock().count(wipe), 0);
     }
@@ -446,8 +456,8 @@ fn unconfirmed_removal_never_wipes_a_member() {
 fn removal_does_not_excuse_a_logged_panic() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    nemesis::internal::detect_panics(&mut nemesis, |_, _| true);
-    nemesis.apply(&fault(REMOVE)).expect("removes");
+    nemesis.detect_panics(|_, _| true);
+    nemesis.inject(&fault(REMOVE), None).expect("removes");
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
     assert_eq!(scene.crashes(), [n(2)]);
@@ -458,9 +468,9 @@ fn removal_does_not_excuse_a_logged_panic() {
 fn who_is_taken_back_stays_dead_if_another_fault_wants_that() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    let removed = nemesis.apply(&fault(REMOVE)).expect("removes");
+    let removed = nemesis.inject(&fault(REMOVE), None).expect("removes");
     let killed = nemesis
-        .apply(&fault(r#"{"fault":"kill","target":"n2"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"n2"}"#), None)
         .expect("kills");
     nemesis.undo(removed.id).expect("takes it back");
     nemesis.tick();
@@ -475,7 +485,7 @@ fn who_is_started_while_he_is_to_be_dead_is_killed_again() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     let killed = nemesis
-        .apply(&fault(r#"{"fault":"kill","target":"n1"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"n1"}"#), None)
         .expect("kills");
     scene.sheet.lock().states.insert(n(1), NodeState::Running);
     nemesis.tick();
@@ -496,7 +506,7 @@ fn who_runs_again_is_not_killed_by_whoever_comes_to_look() {
     let scene = Scene::new(3);
     scene
         .nemesis()
-        .apply(&fault(r#"{"fault":"kill","target":"n1"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"n1"}"#), None)
         .expect("kills");
     scene.sheet.lock().states.insert(n(1), NodeState::Running);
     let done = scene.sheet.lock().done.clone();
@@ -511,12 +521,12 @@ fn who_runs_again_is_not_killed_by_whoever_comes_to_look() {
 fn whoever_waits_for_the_cluster_to_agree_waits_no_longer_than_the_cluster_lasts() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    nemesis.set_member_patience(TIMEOUT);
+    nemesis.set_member_timeout(TIMEOUT);
     *scene.store.taking.lock() = Taking::Nobody;
     let nemesis = Arc::new(Mutex::new(nemesis));
-    let mut ticker = nemesis::Keeper::start(Arc::clone(&nemesis)).expect("a thread");
+    let mut ticker = nemesis::Ticker::start(Arc::clone(&nemesis)).expect("a thread");
     let begun = Instant::now();
-    let waiting = std::thread::spawn(move || nemesis.lock().apply(&fault(REPLACE)));
+    let waiting = std::thread::spawn(move || nemesis.lock().inject(&fault(REPLACE), None));
     while scene.sheet.lock().count("wipe n3") == 0 {
         assert!(begun.elapsed() < TIMEOUT, "it is replaced");
         std::thread::yield_now();
@@ -537,7 +547,7 @@ fn an_appointment_outlives_the_tool_that_made_it() {
         (r#"{"fault":"pause","target":"n2"}"#, 3600),
     ] {
         let lasting = Duration::from_secs(secs);
-        assert!(nemesis.apply_for(&fault(json), lasting).expect("applies").bit);
+        assert!(nemesis.inject(&fault(json), Some(lasting)).expect("applies").bit);
     }
     drop(nemesis);
     let mut nemesis = scene.nemesis();
@@ -566,9 +576,10 @@ fn a_crash_loop_takes_effect_on_a_machine_slower_than_its_period() {
     // Killing three nodes takes much longer than their down time.
     scene.sheet.lock().slow = Duration::from_millis(20);
     let looping = nemesis
-        .apply(&fault(
-            r#"{"fault":"crash-loop","target":"n1,n2,n3","up":"100ms","down":"5ms"}"#,
-        ))
+        .inject(
+            &fault(r#"{"fault":"crash-loop","target":"n1,n2,n3","up":"100ms","down":"5ms"}"#),
+            None,
+        )
         .expect("begins");
     assert!(looping.bit && looping.seen.len() == 3, "{looping:?}");
     assert_eq!(scene.sheet.lock().done, ["kill n1", "kill n2", "kill n3"]);
@@ -580,12 +591,13 @@ fn a_crash_loop_takes_effect_on_a_machine_slower_than_its_period() {
     // Undoing another fault is verified against the state that was enforced, even if the crash loop has
     // changed phase since.
     nemesis
-        .apply(&fault(
-            r#"{"fault":"crash-loop","target":"n1","up":"5ms","down":"5ms"}"#,
-        ))
+        .inject(
+            &fault(r#"{"fault":"crash-loop","target":"n1","up":"5ms","down":"5ms"}"#),
+            None,
+        )
         .expect("begins");
     for _ in 0..10 {
-        let paused = nemesis.apply(&fault(r#"{"fault":"pause","target":"n1"}"#));
+        let paused = nemesis.inject(&fault(r#"{"fault":"pause","target":"n1"}"#), None);
         let undone = nemesis.undo(paused.expect("pauses").id).expect("undoes");
         assert!(undone.healed, "{undone:?}");
     }
@@ -600,7 +612,10 @@ fn every_turn_of_a_rolling_restart_is_looked_at() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     let rolling = nemesis
-        .apply(&fault(r#"{"fault":"restart","target":"all","rolling":"5ms"}"#))
+        .inject(
+            &fault(r#"{"fault":"restart","target":"all","rolling":"5ms"}"#),
+            None,
+        )
         .expect("begins");
     assert!(rolling.bit && !rolling.over, "{rolling:?}");
     scene.ticks_until(&mut nemesis, "it ends", |nemesis, _| {
@@ -627,7 +642,10 @@ fn every_turn_of_a_rolling_restart_is_looked_at() {
 fn a_rolling_restart_that_ends_early_reports_the_skipped_nodes() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    let rolling = nemesis.apply(&fault(r#"{"fault":"restart","target":"all","rolling":"1h"}"#));
+    let rolling = nemesis.inject(
+        &fault(r#"{"fault":"restart","target":"all","rolling":"1h"}"#),
+        None,
+    );
     let ended = nemesis.undo(rolling.expect("begins").id).expect("ends");
     let seen: Vec<String> = ended.seen.iter().map(ToString::to_string).collect();
     for node in ["n2", "n3"] {
@@ -642,7 +660,7 @@ fn in_the_smallest_clusters_a_majority_is_killed_and_brought_back() {
         let scene = Scene::new(nodes);
         let mut nemesis = scene.nemesis();
         let killed = nemesis
-            .apply(&fault(r#"{"fault":"kill","target":"majority"}"#))
+            .inject(&fault(r#"{"fault":"kill","target":"majority"}"#), None)
             .expect("kills");
         assert!(killed.bit && killed.seen.len() == majority, "{nodes}: {killed:?}");
         let alive = (1..=nodes).filter(|node| scene.sheet.lock().is_alive(&n(*node)));
@@ -665,7 +683,7 @@ fn everything_is_journalled_before_it_is_done() {
         let scene = Scene::new(3);
         let mut nemesis = scene.nemesis();
         scene.sheet.lock().journal = Some(scene.journal());
-        let applied = nemesis.apply(&fault(json)).expect("applies");
+        let applied = nemesis.inject(&fault(json), None).expect("applies");
         assert!(
             applied.bit && !scene.sheet.lock().done.is_empty(),
             "{json}: {applied:?}"
@@ -681,17 +699,17 @@ fn the_leader_is_who_leads_when_the_fault_strikes() {
     let scene = Scene::new(5);
     let mut nemesis = scene.nemesis();
     let killed = nemesis
-        .apply(&fault(r#"{"fault":"kill","target":"leader"}"#))
+        .inject(&fault(r#"{"fault":"kill","target":"leader"}"#), None)
         .expect("kills");
     assert!(killed.bit && killed.description == "n1", "{killed:?}");
     let paused = nemesis
-        .apply(&fault(r#"{"fault":"pause","target":"followers"}"#))
+        .inject(&fault(r#"{"fault":"pause","target":"followers"}"#), None)
         .expect("pauses");
     assert_eq!(paused.description, "n2, n3, n4, n5");
     assert!(nemesis.heal().expect("heals").healed);
 
-    let slow = nemesis::plan::faults_named("slow-leader").expect("a name");
-    let slowed = nemesis.apply(&slow[0]).expect("slows it");
+    let slow = nemesis::plan::specs_named("slow-leader").expect("a name");
+    let slowed = nemesis.inject(&slow[0], None).expect("slows it");
     assert!(slowed.bit && slowed.seen.len() == 8, "{slowed:?}");
     let links = scene.sheet.lock().links.clone().expect("laid");
     for (from, to, link) in links.pairs() {
@@ -699,7 +717,7 @@ fn the_leader_is_who_leads_when_the_fault_strikes() {
         assert_eq!(link.delay.is_some(), hit, "{from} -> {to}: {link}");
     }
     let cut = nemesis
-        .apply(&fault(r#"{"fault":"partition","shape":"leader"}"#))
+        .inject(&fault(r#"{"fault":"partition","shape":"leader"}"#), None)
         .expect("cuts");
     assert!(cut.bit && cut.effect.links.len() == 8, "{cut:?}");
     assert!(nemesis.heal().expect("heals").healed);
@@ -711,7 +729,10 @@ fn who_is_added_is_removed_again() {
     let mut nemesis = scene.nemesis();
     scene.store.members.lock().remove("n2");
     let added = nemesis
-        .apply(&fault(r#"{"fault":"membership","target":"n2","change":"add"}"#))
+        .inject(
+            &fault(r#"{"fault":"membership","target":"n2","change":"add"}"#),
+            None,
+        )
         .expect("adds");
     assert!(added.bit && !added.over && scene.store.has(&n(2)), "{added:?}");
     let undone = nemesis.undo(added.id).expect("removes");

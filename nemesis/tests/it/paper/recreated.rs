@@ -20,7 +20,7 @@ fn broken(faults: &[&str]) -> (Scene, Nemesis) {
     recreate_all(&scene, "old");
     let mut nemesis = scene.nemesis();
     for json in faults {
-        assert!(nemesis.apply(&fault(json)).expect("applies").bit, "{json}");
+        assert!(nemesis.inject(&fault(json), None).expect("applies").bit, "{json}");
     }
     (scene, nemesis)
 }

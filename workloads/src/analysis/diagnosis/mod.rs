@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, OpId, Operation, Outcome};
 use checker::transactions::AnomalyKind;
-use checker::{Analysis, Anomaly, Counterexample, Verdict};
+use checker::{Anomaly, Counterexample, Verdict};
 use serde::Serialize;
 
 use self::causes::{Candidate, Evidence, Interpreter, cuts_power};
@@ -149,17 +149,6 @@ struct WrongRead {
     leader: Option<String>,
     /// The invocations of the indeterminate writes near it.
     indeterminate: Vec<u64>,
-}
-
-/// The cause of a run's violation; `None` if there is no violation.
-#[must_use]
-pub fn cause(
-    history: &History,
-    analysis: &Analysis,
-    conduct: &Conduct,
-    findings: &[Finding],
-) -> Option<Cause> {
-    diagnose(history, Some(&analysis.verdict), conduct, findings, &[]).map(|diagnosis| diagnosis.summary)
 }
 
 /// Diagnoses a run; `None` unless it is invalid. `errors` are the error lines that the nodes logged after their last restart.

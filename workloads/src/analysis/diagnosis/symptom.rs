@@ -6,7 +6,7 @@ use checker::Anomaly;
 use checker::broker::BrokerAnomaly as Broker;
 use checker::history::{Nanos, Operation, Outcome};
 use checker::transactions::{AnomalyKind as Kind, Evidence as Dependency};
-use nemesis::internal::Record;
+use nemesis::Record;
 
 use super::scope::{AFTERMATH_NS, Scope};
 use super::{Observations, is_acknowledged_write};

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use checker::history::Nanos;
-use nemesis::disk::internal::{FileChange, FileEvent};
+use nemesis::disk::{FileChange, FileEvent};
 
-use super::search::Search;
+use super::search::ValueMatcher;
 use super::subject::Mentions;
 use crate::record::disks::DiskEvent;
 
@@ -81,7 +81,12 @@ struct Occurrence {
 pub(super) type Target<'m> = (i64, &'m Mentions);
 
 impl<'a> Copies<'a> {
-    pub(super) fn of(events: &'a [DiskEvent], nodes: usize, search: &Search, target: Target<'_>) -> Self {
+    pub(super) fn of(
+        events: &'a [DiskEvent],
+        nodes: usize,
+        search: &ValueMatcher,
+        target: Target<'_>,
+    ) -> Self {
         let mut disks = Vec::from_iter((0..nodes).map(|_| Disk::default()));
         for event in events {
             if let Some(disk) = disks.get_mut(event.node) {
@@ -104,7 +109,7 @@ impl<'a> Disk<'a> {
         DiskEvent {
             at_ns, file: event, ..
         }: &'a DiskEvent,
-        search: &Search,
+        search: &ValueMatcher,
         target: Target<'_>,
     ) {
         let mut changed = BTreeSet::new();
@@ -163,7 +168,7 @@ impl<'a> Disk<'a> {
 
 impl File {
     /// Applies an event to this file, and adds the values whose occurrences it may have changed to `changed`.
-    fn apply(&mut self, event: &FileEvent, search: &Search, changed: &mut BTreeSet<i64>) {
+    fn apply(&mut self, event: &FileEvent, search: &ValueMatcher, changed: &mut BTreeSet<i64>) {
         match &event.change {
             FileChange::Write { bytes, data_from, .. } => {
                 let in_file = |place: usize| data_from.saturating_add(place as u64);

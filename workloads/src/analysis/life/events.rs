@@ -1,12 +1,12 @@
 //! The events of a write's timeline.
 
 use checker::history::Nanos;
-use nemesis::lab::internal::Fate;
+use nemesis::backend::lab::Fate;
 use serde::Serialize;
 
 use super::copies::{Holding, Step};
 use super::habits::holders;
-use super::search::Search;
+use super::search::ValueMatcher;
 use super::story::Facts;
 use super::subject::end;
 use crate::record::traffic::Packet;
@@ -38,7 +38,12 @@ pub(crate) struct Event {
 }
 
 /// Returns the events of all nodes in order of time, up to the end of the read that missed the write.
-pub(super) fn events(facts: &Facts<'_>, nodes: &[String], packets: &[Packet], search: &Search) -> Vec<Event> {
+pub(super) fn events(
+    facts: &Facts<'_>,
+    nodes: &[String],
+    packets: &[Packet],
+    search: &ValueMatcher,
+) -> Vec<Event> {
     let mut events = Vec::new();
     for (node, name) in nodes.iter().enumerate() {
         let leads = facts.new_leaders.iter().filter(|(_, leader)| *leader == node);
@@ -68,7 +73,7 @@ fn receipt(
     node: usize,
     nodes: &[String],
     packets: &[Packet],
-    search: &Search,
+    search: &ValueMatcher,
 ) -> Option<Entry> {
     let subject = facts.subject;
     let invoked = subject.write.invoked_at();

@@ -2,7 +2,7 @@
 //! which conclusions about the missed write are safe to draw.
 
 use checker::history::Nanos;
-use nemesis::disk::internal::FileChange;
+use nemesis::disk::FileChange;
 
 use super::copies::{Copies, Step, Track};
 use super::subject::{Sample, Subject, end};

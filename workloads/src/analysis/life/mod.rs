@@ -19,7 +19,7 @@ use serde::Serialize;
 use self::copies::Copies;
 pub(crate) use self::events::{Event, EventKind};
 use self::habits::Habits;
-use self::search::{Encoding, Search};
+use self::search::{Encoding, ValueMatcher};
 use self::story::{Facts, Story};
 use self::subject::{Subject, end};
 use super::events::Role;
@@ -115,7 +115,7 @@ fn find_copies<'a>(
     value: i64,
     disks: &'a DiskRecord,
     nodes: &[String],
-) -> Result<(Search, Copies<'a>, Habits), String> {
+) -> Result<(ValueMatcher, Copies<'a>, Habits), String> {
     let attempt = |encoding| {
         let values = (subject.samples.iter().map(|it| it.value))
             .chain(subject.successors.iter().filter_map(|it| it.1))
@@ -127,7 +127,7 @@ fn find_copies<'a>(
                     .chain(&subject.controls)
                     .copied(),
             );
-        let search = Search::new(values.chain([value]), encoding);
+        let search = ValueMatcher::new(values.chain([value]), encoding);
         let copies = Copies::of(&disks.events, nodes.len(), &search, (value, &subject.mentions));
         Habits::of(subject, &copies, nodes).map(|habits| (search, copies, habits))
     };

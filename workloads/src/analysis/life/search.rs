@@ -43,7 +43,7 @@ impl Encoding {
     }
 }
 
-pub(super) struct Search {
+pub(super) struct ValueMatcher {
     /// Indexed by hash: whether the first [`PREFIX`] bytes of some spelling have that hash. This cheap test rules out
     /// nearly all positions before `spellings` is consulted.
     filter: Vec<bool>,
@@ -51,7 +51,7 @@ pub(super) struct Search {
     spellings: HashMap<u32, Vec<(i64, Vec<u8>)>>,
 }
 
-impl Search {
+impl ValueMatcher {
     pub(super) fn new(values: impl IntoIterator<Item = i64>, encoding: Encoding) -> Self {
         let mut search = Self {
             filter: vec![false; 1 << FILTER_BITS],

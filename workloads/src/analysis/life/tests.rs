@@ -1,6 +1,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use nemesis::disk::internal::{FileChange, FileEvent};
+use nemesis::disk::{FileChange, FileEvent};
 use serde_json::json;
 
 use super::Story::*;

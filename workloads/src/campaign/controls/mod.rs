@@ -21,7 +21,7 @@ use super::{Attempts, Executor, Job, Ran, Results, STOPPED, bound, score};
 use crate::campaign;
 use crate::cluster::binary::{Binary, installed_package};
 use crate::record::folder::write_whole;
-use crate::system::{SystemSpec, nearest};
+use crate::system::{System, nearest};
 use known_bugs::{Expected, counts_as_invalid, version_of};
 
 /// Flags of `controls`.
@@ -242,7 +242,7 @@ fn earlier(file: &Path) -> Result<Vec<Record>> {
 fn run_row(executor: Executor<'_>, row: &Row, round: u32, runner: &str) -> Result<Option<Record>> {
     let (name, mut arguments) = (row.name, row.arguments());
     nemesis::say!("{name:<34} round {round}: workloads {}", arguments.join(" "));
-    let system = SystemSpec::find(row.system)?;
+    let system = System::find(row.system)?;
     let mut found = Found {
         row: row.name.to_owned(),
         round,
@@ -327,14 +327,9 @@ mod tests {
 
     #[test]
     fn every_row_is_a_run_that_can_be_typed() {
-        use clap::Parser;
         for row in ROWS {
-            let typed = [vec!["workloads".to_owned()], row.arguments()].concat();
-            let cli = crate::cli::Cli::try_parse_from(&typed).expect("a command line");
-            let Some(crate::cli::Command::Run(args)) = cli.command else {
-                panic!("{typed:?}")
-            };
-            crate::config::RunConfig::new(&args).unwrap_or_else(|error| panic!("{}: {error:#}", row.name));
+            let args = crate::config::RunArgs::parse(row.arguments()).expect("a command line");
+            crate::config::Settings::new(&args).unwrap_or_else(|error| panic!("{}: {error:#}", row.name));
         }
     }
 

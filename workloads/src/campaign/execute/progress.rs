@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stderr, stdout};
 use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
-use nemesis::out::one_line;
+use nemesis::os::out::one_line;
 
 /// How often the live lines are redrawn.
 pub(super) const TICK: Duration = Duration::from_millis(120);

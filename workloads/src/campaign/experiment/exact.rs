@@ -42,7 +42,7 @@ impl<'a> Exact<'a> {
         let Some(record) = Record::read(&subject.folder)? else {
             return Ok(None);
         };
-        let (mut args, options) = subject.recorded.clone();
+        let mut args = subject.recorded.clone();
         if let Some(system) = system {
             (args.system, args.bug) = (system.to_owned(), None);
         }
@@ -52,7 +52,7 @@ impl<'a> Exact<'a> {
                 plan.to_json().as_bytes(),
             )?;
         }
-        let config = Settings::new(&args, &options)?;
+        let config = Settings::new(&args)?;
         Ok(Some(Self {
             subject,
             record,
@@ -67,7 +67,7 @@ impl<'a> Exact<'a> {
         };
         nemesis::say!(
             "  the same seed: {}",
-            nemesis::out::one_line(&outcome.to_string())
+            nemesis::os::out::one_line(&outcome.to_string())
         );
         let Some(folder) = folder else {
             return Ok(Some((outcome, false)));
@@ -105,7 +105,7 @@ impl<'a> Exact<'a> {
         let said = match sequel {
             Some(Sequel::Passes) => "does not fail".to_owned(),
             Some(Sequel::FreshFailure) => "fails at another time".to_owned(),
-            _ => nemesis::out::one_line(&outcome.to_string()),
+            _ => nemesis::os::out::one_line(&outcome.to_string()),
         };
         nemesis::say!("  the same run up to {:.3} s: {said}", branch.at_ns as f64 / 1e9);
         Ok(sequel.filter(|_| matches))
@@ -125,7 +125,7 @@ impl<'a> Exact<'a> {
         }
         nemesis::say!(
             "  not the same run: {divergence}\n  changed: {}",
-            nemesis::out::one_line(&changes.join(", "))
+            nemesis::os::out::one_line(&changes.join(", "))
         );
         Ok(false)
     }

@@ -367,7 +367,7 @@ impl<'a> LiveRunner<'a> {
                 Some((Review::Repeat, run)) if run.company.is_starved => {
                     nemesis::say!(
                         "  {}: does not count: it waited too long for a processor",
-                        nemesis::out::one_line(label)
+                        nemesis::os::out::one_line(label)
                     );
                     run.discard();
                     remove_plan(&started);
@@ -474,7 +474,7 @@ fn unless_late(executor: &Executor<'_>, mut run: Option<Finished>) -> Option<Fin
 /// Prints the line of one run.
 pub(crate) fn announce(label: &str, outcome: &Outcome, took: Duration) {
     let line = format!("{label}: {outcome} ({:.0} s)", took.as_secs_f64());
-    nemesis::say!("  {}", nemesis::out::one_line(&line));
+    nemesis::say!("  {}", nemesis::os::out::one_line(&line));
 }
 
 /// Deletes a run's folder, unless it has a bug, or the logs of a system that did not start.

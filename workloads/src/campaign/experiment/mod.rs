@@ -17,7 +17,6 @@ pub(super) use baseline::{Baseline, edition, fingerprint, is_untouched};
 pub(super) use exact::{Exact, Sequel};
 pub(super) use live::{CANDIDATE, LiveRunner, Order, announce, keep_if_telling};
 pub(super) use recipe::{Change, Recipe};
-pub(crate) use subject::parse;
 pub(super) use subject::{Subject, findings_of};
 
 use crate::verdict::absence::Outcome;

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::{Args, FromArgMatches};
 use nemesis::FaultPlan;
 use serde::Deserialize;
 
 use super::Recipe;
 use crate::campaign::Results;
-use crate::config::{RunArgs, RunOptions, Settings};
+use crate::config::{RunArgs, Settings};
 use crate::exercise::{REDUCED_SCRIPT, script_file};
 use crate::finding::{Finding, principal};
 use crate::record::origin;
@@ -26,9 +25,8 @@ pub(crate) struct Subject {
     pub(crate) executed: Recipe,
     /// Its flags, with the plan and the system file that belong to the folder.
     pub(crate) args: RunArgs,
-    pub(crate) options: RunOptions,
     /// Its flags with the faults as they were given.
-    pub(super) recorded: (RunArgs, RunOptions),
+    pub(super) recorded: RunArgs,
 }
 
 impl Subject {
@@ -50,24 +48,24 @@ impl Subject {
         let file: TestFile = toml::from_str(&read("test.toml")?).with_context(|| {
             format!("{shown}/test.toml is damaged, or was written by an incompatible version")
         })?;
-        let (mut args, mut options) = parse(&file.arguments)
+        let mut args = RunArgs::parse(&file.arguments)
             .with_context(|| format!("{shown}/test.toml: `arguments` is not a `run` command"))?;
-        options.keep_recorded_timing();
+        args.keep_recorded_timing();
         let findings = findings_of(&folder).context("the run has no verdict yet")?;
         let finding = principal(&findings).with_context(|| {
             format!("{shown}: only an invalid run can be reduced or replayed, and this one is not invalid")
         })?;
         args.system = origin::system(&folder, &args.system);
-        let recorded = (args.clone(), options.clone());
+        let recorded = args.clone();
         args.plan = Some(folder.join("plan.json"));
-        options.open_ended = true;
+        args.open_ended = true;
         let mut executed = Recipe {
             plan: FaultPlan::from_json(&read("plan.json")?).with_context(|| format!("{shown}/plan.json"))?,
             nodes: args.nodes.into(),
             clients: args.concurrency.into(),
             keys: args.keys.into(),
-            params: options.param.iter().cloned().collect(),
-            spare: options.spare.as_ref().map(ToString::to_string),
+            params: args.param.iter().cloned().collect(),
+            spare: args.spare.as_ref().map(ToString::to_string),
         };
         let scripts = [
             REDUCED_SCRIPT.to_owned(),
@@ -80,7 +78,7 @@ impl Subject {
         {
             // The script has its own faults and length.
             executed = executed.without_faults(Duration::ZERO);
-            options.script = Some(script);
+            args.script = Some(script);
         }
         Ok(Self {
             finding: finding.clone(),
@@ -88,12 +86,11 @@ impl Subject {
             executed,
             recorded,
             args,
-            options,
         })
     }
 
     pub(crate) fn settings(&self) -> Result<Settings> {
-        Settings::new(&self.args, &self.options)
+        Settings::new(&self.args)
     }
 
     /// When the finding's proof begins and ends.
@@ -129,30 +126,4 @@ pub(crate) fn findings_of(folder: &Path) -> Result<Vec<Finding>> {
         *finding = explained;
     }
     Ok(findings)
-}
-
-/// Parses the recorded arguments of a run. The first, `run`, takes the place of the program's name.
-pub(crate) fn parse(arguments: &[String]) -> Result<(RunArgs, RunOptions), clap::Error> {
-    let command = RunOptions::augment_args(RunArgs::augment_args(clap::Command::new("run")));
-    let matches = command.try_get_matches_from(arguments)?;
-    Ok((RunArgs::from_arg_matches(&matches)?, RunOptions::read(&matches)?))
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn recorded_arguments_are_parsed_as_the_command_line_is() {
-        for line in [
-            "run --seed 4 --recovery 2s",
-            "run --time-limit 30s --discard-data",
-        ] {
-            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            let (args, options) = super::parse(&words).expect(line);
-            let (cli, expected) = crate::cli::parse(&words).expect(line);
-            assert_eq!(
-                format!("{args:?} {options:?}"),
-                format!("{:?} {expected:?}", cli.run)
-            );
-        }
-    }
 }

@@ -8,10 +8,9 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 
 use crate::campaign::Jobs;
-use crate::campaign::experiment::parse;
 use crate::campaign::reduce::ReductionArgs;
-use crate::config::{Settings, duration};
-use crate::system::SystemSpec;
+use crate::config::{RunArgs, Settings, duration};
+use crate::system::System;
 
 /// Flags of `hunt`.
 #[derive(Debug, Clone, Args)]
@@ -62,9 +61,9 @@ pub(super) fn words(flags: &Flags) -> Vec<String> {
 }
 
 /// The run that has these flags, validated as `run` validates it.
-pub(super) fn configure(system: &SystemSpec, flags: &Flags) -> Result<Settings> {
+pub(super) fn configure(system: &System, flags: &Flags) -> Result<Settings> {
     let arguments = [vec!["run".to_owned()], words(flags)].concat();
-    let (args, options) =
-        parse(&arguments).map_err(|error| anyhow!(nemesis::cli::one_line(&error, "workloads")))?;
-    Settings::for_system(system.clone(), &args, &options)
+    let args =
+        RunArgs::parse(&arguments).map_err(|error| anyhow!(nemesis::cli::one_line(&error, "workloads")))?;
+    Settings::for_system(system.clone(), &args)
 }

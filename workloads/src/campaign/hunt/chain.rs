@@ -12,7 +12,7 @@ use nemesis::{FaultKind, Span};
 use super::experiment::{Scenario, Stage};
 use super::faults::is_damage;
 use crate::config::promises_recovery;
-use crate::system::SystemSpec;
+use crate::system::System;
 
 /// The run's `--check-gap`. The gap between two scenarios is longer than this, so the run reads the keys through every
 /// node after each scenario.
@@ -30,7 +30,7 @@ pub(super) struct Link {
 impl Link {
     /// Whether this scenario must be the last of its run, because the cluster may have lost a replica or stopped
     /// serving after it. A further scenario could then exceed what the system promises to withstand.
-    fn is_final(&self, system: &SystemSpec) -> bool {
+    fn is_final(&self, system: &System) -> bool {
         self.steps.iter().any(|FaultStep { fault, .. }| {
             is_damage(fault)
                 || !promises_recovery(system, fault)
@@ -48,12 +48,12 @@ impl Link {
 
 /// The scenarios of one run.
 pub(super) struct Chain<'a> {
-    system: &'a SystemSpec,
+    system: &'a System,
     links: Vec<Link>,
 }
 
 impl<'a> Chain<'a> {
-    pub(super) fn new(system: &'a SystemSpec, first: Link) -> Self {
+    pub(super) fn new(system: &'a System, first: Link) -> Self {
         Self {
             system,
             links: vec![first],

@@ -63,7 +63,7 @@ fn item(TracedFunction { function, .. }: &TracedFunction) -> String {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::internal::Function;
+    use nemesis::fault::Function;
 
     use super::*;
 

@@ -128,7 +128,7 @@ impl Hunt {
             out.join("runs"),
         );
         let resumed = journal.entries().len();
-        let mut session = Session::new(self, &out, journal);
+        let mut session = RunningHunt::new(self, &out, journal);
         session.announce();
         session.plan_crash_stage();
         let executor = Executor {
@@ -174,7 +174,7 @@ impl Hunt {
     /// Opens or creates the hunt's directory.
     fn open(&self) -> Result<(PathBuf, Journal<Entry>)> {
         let config = std::slice::from_ref(&self.space.config);
-        let edition = Edition::of_runs(self.settings(), config)?;
+        let edition = Edition::of(self.settings(), config)?;
         // A system that was changed, perhaps to fix a finding, gets a hunt of its own.
         let marks: Vec<String> = edition
             .settings
@@ -290,7 +290,7 @@ impl Hunt {
 }
 
 /// One invocation of a hunt.
-struct Session<'a> {
+struct RunningHunt<'a> {
     hunt: &'a Hunt,
     out: &'a Path,
     journal: Journal<Entry>,
@@ -314,7 +314,7 @@ struct Session<'a> {
     end: End,
 }
 
-impl<'a> Session<'a> {
+impl<'a> RunningHunt<'a> {
     fn new(hunt: &'a Hunt, out: &'a Path, journal: Journal<Entry>) -> Self {
         let mut known = Behaviours::default();
         (journal.entries().iter()).for_each(|entry| known.extend(&entry.observation.new));
@@ -454,7 +454,7 @@ impl<'a> Session<'a> {
                 nemesis::Span(limits.reduce_budget)
             );
             let reduced = Subject::open(&bug.folders[0])
-                .and_then(|it| reduce::reduce_with(&it.folder, &it.settings()?, limits, attempts));
+                .and_then(|it| reduce::reduce(&it.folder, &it.settings()?, limits, attempts));
             // The finding stands in any case.
             if let Err(error) = reduced {
                 nemesis::complain!("cannot reduce the finding: {error:#}");
@@ -494,7 +494,7 @@ enum Pending {
     CrashStage,
 }
 
-impl Strategy for Session<'_> {
+impl Strategy for RunningHunt<'_> {
     type Pending = Pending;
     const RESUMES_FINDINGS: bool = true;
 
@@ -533,7 +533,7 @@ impl Strategy for Session<'_> {
     }
 }
 
-impl Session<'_> {
+impl RunningHunt<'_> {
     fn choose(&mut self, running: &[&Pending]) -> Result<Option<(Job, Pending)>> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         let left = hunt.args.budget.saturating_sub(self.elapsed());

@@ -9,8 +9,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use checker::history::{History, Nanos, Operation};
-use nemesis::internal::Record;
-use nemesis::{FaultKind, Target};
+use nemesis::{FaultKind, Record, Target};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -248,7 +247,7 @@ impl Observation {
         let templates = lines.map(|line| {
             let line = String::from_utf8_lossy(&line);
             self.logs_snapshots |= line.contains("snapshot") || line.contains("Snapshot");
-            if line.contains(nemesis::internal::RESTART_LINE) {
+            if line.contains(nemesis::os::node_log::RESTART_LINE) {
                 String::new()
             } else {
                 template(&line)

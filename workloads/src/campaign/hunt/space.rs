@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use checker::ModelName;
-use nemesis::lab::MAX_NODES;
+use nemesis::backend::lab::MAX_NODES;
 use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
@@ -12,7 +12,7 @@ use super::args::{Flags, HuntArgs, configure};
 use super::faults::{FaultSet, is_damage, killed};
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::{LeftOut, SHAPING_FLAGS, Settings, duration, of_a_dependency, prefers_write_once};
-use crate::system::{SystemSpec, nearest};
+use crate::system::{System, nearest};
 use crate::verdict::search::Minimum;
 use crate::workload::{AnyWorkload, LoadOptions, Stress, WRITE_ONCE, Workload};
 
@@ -77,7 +77,7 @@ pub(super) struct Space {
 impl Space {
     /// The search space, restricted by the user's flags (`typed`) and the exclusions.
     pub(super) fn new(typed: &Flags, args: &HuntArgs) -> Result<Self> {
-        let mut system = SystemSpec::find(typed.get("system").map_or("kvnode", String::as_str))?;
+        let mut system = System::find(typed.get("system").map_or("kvnode", String::as_str))?;
         // Take the exclusions out of the system file. The hunt applies them itself, because it uses more faults than a
         // run does.
         let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
@@ -267,12 +267,12 @@ fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>
     Ok(excluded)
 }
 
-fn is_workload(name: &str, system: &SystemSpec) -> bool {
+fn is_workload(name: &str, system: &System) -> bool {
     AnyWorkload::all_of(system).any(|workload| workload.name() == name)
 }
 
 /// The values of `--nodes` to try; `None` leaves the flag unchanged.
-fn sizes(typed: &Flags, system: &SystemSpec) -> Vec<Option<u8>> {
+fn sizes(typed: &Flags, system: &System) -> Vec<Option<u8>> {
     let elsewhere = typed
         .get("cluster")
         .is_some_and(|kind| kind != "lab" && kind != "loopback")
@@ -284,14 +284,14 @@ fn sizes(typed: &Flags, system: &SystemSpec) -> Vec<Option<u8>> {
 }
 
 /// The run of this workload, if the system supports it under its consistency model.
-fn run_of(system: &SystemSpec, flags: &Flags, workload: &str) -> Result<Settings> {
+fn run_of(system: &System, flags: &Flags, workload: &str) -> Result<Settings> {
     let mut flags = flags.clone();
     flags.insert("workload".to_owned(), workload.to_owned());
     configure(system, &flags)
 }
 
 /// A run of the workload that the user gave, or else of the best one that the system supports.
-fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Settings> {
+fn main_run(system: &System, flags: &Flags, except: &[String]) -> Result<Settings> {
     if flags.contains_key("workload") {
         return configure(system, flags);
     }

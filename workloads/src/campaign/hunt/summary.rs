@@ -45,7 +45,7 @@ impl From<Grade> for Outcome {
 
 /// An invalid run.
 #[derive(Debug, Clone, Serialize)]
-pub(super) struct Finding {
+pub(super) struct HuntFinding {
     /// How long the hunt had searched when the run ended.
     pub(super) seconds: f64,
     /// The run's number, from 1.
@@ -103,8 +103,8 @@ pub(super) struct Summary<'a> {
     seconds: f64,
     budget_s: f64,
     needed_s: Option<f64>,
-    finding: Option<Finding>,
-    pub(super) findings: Vec<Finding>,
+    finding: Option<HuntFinding>,
+    pub(super) findings: Vec<HuntFinding>,
     #[serde(flatten)]
     pub(super) bugs: Bugs,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -158,7 +158,9 @@ impl<'a> Summary<'a> {
         let items = Search::new(space, args, past, Duration::MAX).items();
         let needed = |list| needed_budget(list, &items, seconds, width).filter(|_| judged().next().is_some());
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_new_finding());
-        let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
+        let findings: Vec<HuntFinding> = invalid
+            .map(|(run, entry)| HuntFinding::of(run, entry, out))
+            .collect();
         let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
         let (grade, mut sentence) = verdict(past, crash.as_ref(), space.minimum(), end);
         let verdict = Outcome::from(grade);
@@ -330,7 +332,7 @@ impl<'a> Summary<'a> {
             lines.push(format!(
                 "  run {}: {}",
                 finding.run,
-                nemesis::out::one_line(&finding.sentence)
+                nemesis::os::out::one_line(&finding.sentence)
             ));
             // Print a proof only for the first run that shows each new bug.
             let is_first = |bug: &&Bug| bug.known.is_none() && bug.folders.first() == finding.folder.as_ref();
@@ -342,7 +344,7 @@ impl<'a> Summary<'a> {
                 .filter(|_| finding.run <= resumed);
             let proof = shown.and_then(|bug| Results::read(&bug.folders[0]).ok());
             let proof = proof.into_iter().flat_map(|it| it.proof);
-            lines.extend(proof.map(|line| format!("{:11}{}", "", nemesis::out::one_line(&line))));
+            lines.extend(proof.map(|line| format!("{:11}{}", "", nemesis::os::out::one_line(&line))));
             lines.extend(
                 (finding.report.iter()).map(|report| format!("{:11}its report: {}", "", report.display())),
             );
@@ -358,7 +360,7 @@ impl<'a> Summary<'a> {
     }
 }
 
-impl Finding {
+impl HuntFinding {
     fn of(run: usize, entry: &Entry, out: &Path) -> Self {
         let folder = entry.folder(out);
         Self {
@@ -555,8 +557,11 @@ pub(super) fn result(entry: &Entry) -> String {
             } else {
                 "unknown"
             };
-            format!("{word}: {}", nemesis::out::one_line(first.unwrap_or_default()))
+            format!(
+                "{word}: {}",
+                nemesis::os::out::one_line(first.unwrap_or_default())
+            )
         }
-        _ => nemesis::out::one_line(&entry.trial.line()),
+        _ => nemesis::os::out::one_line(&entry.trial.line()),
     }
 }

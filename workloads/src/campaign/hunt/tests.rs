@@ -15,12 +15,17 @@ use super::schedule::List;
 use super::summary::Outcome;
 use super::*;
 use crate::campaign::tally::tests::trial;
+use crate::cli::{Command, Parsed};
+use crate::config::RunArgs;
 use crate::config::schedule::removes_leader;
 use crate::verdict::search::Minimum;
 use crate::verdict::situation::Situation;
 
 fn hunt(flags: &str) -> Result<Hunt> {
-    crate::cli::hunt(format!("workloads hunt {flags}").split_whitespace()).expect("well-formed")
+    match Command::parse(format!("workloads hunt {flags}").split_whitespace()) {
+        Ok(Command::Hunt(Parsed(flags))) => flags.configure(),
+        other => panic!("{other:?}"),
+    }
 }
 
 fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
@@ -438,9 +443,12 @@ fn resumed_hunt_counts_the_time_of_its_crash_stage() {
     let out = tempfile::tempdir().expect("a folder");
     let (out, hunt) = (out.path(), hunt("--system etcd").expect("valid"));
     store_stage(&hunt, out, &serde_json::json!({"seconds": 70}));
-    let edition = Edition::of_runs(Vec::new(), &[]).expect("an edition");
+    let edition = Edition::of(Vec::new(), &[]).expect("an edition");
     let journal = Journal::open(&out.join("trials.jsonl"), &edition).expect("opened");
-    assert_eq!(Session::new(&hunt, out, journal).earlier, Duration::from_secs(75));
+    assert_eq!(
+        RunningHunt::new(&hunt, out, journal).earlier,
+        Duration::from_secs(75)
+    );
 }
 
 #[test]
@@ -1444,8 +1452,7 @@ fn runs_draw_the_settings_that_the_user_has_not_fixed() {
         );
         let of_run = |entry: Entry| {
             let config = hunt.configure(&entry.experiment, &dir.path().join("plan"), Duration::MAX);
-            let (_, recorded) =
-                crate::campaign::experiment::parse(&config.expect("valid").arguments()).expect("valid");
+            let recorded = RunArgs::parse(config.expect("valid").arguments()).expect("valid");
             recorded.param.into_iter().map(|(name, _)| name)
         };
         Vec::from_iter(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::archive::below;
-use super::protocol::Outcome;
+use super::protocol::PodResult;
 use crate::campaign::child::Ran;
 use crate::campaign::results::Results;
 
@@ -38,7 +38,7 @@ impl Ledger<'_> {
     }
 
     /// Takes an outcome whose folder, if it has one, is in `files`.
-    pub(super) fn deliver(&mut self, outcome: Outcome, files: &Path) -> Result<()> {
+    pub(super) fn deliver(&mut self, outcome: PodResult, files: &Path) -> Result<()> {
         let is_new = self.open.remove(&outcome.key);
         if outcome.skipped {
             self.skipped += usize::from(is_new);
@@ -55,7 +55,7 @@ impl Ledger<'_> {
 
     /// Takes an outcome whose folder did not arrive. The order stays open, but a violation is recorded at once: the pod
     /// may be gone, and the next run may not find it.
-    pub(super) fn deliver_truncated(&mut self, mut outcome: Outcome) -> Result<()> {
+    pub(super) fn deliver_truncated(&mut self, mut outcome: PodResult) -> Result<()> {
         if outcome.code == INVALID {
             outcome.last_words =
                 "found a violation, but its pod was lost before the report arrived".to_owned();
@@ -67,19 +67,19 @@ impl Ledger<'_> {
     /// Records all open orders as runs without a verdict.
     pub(super) fn give_up(&mut self, why: &str) -> Result<()> {
         for key in std::mem::take(&mut self.open) {
-            let outcome = Outcome {
+            let outcome = PodResult {
                 key,
                 code: Some(255),
                 last_words: why.to_owned(),
                 took: Duration::ZERO,
-                ..Outcome::default()
+                ..PodResult::default()
             };
             let _ = self.pass_on(outcome, None)?;
         }
         Ok(())
     }
 
-    fn pass_on(&mut self, outcome: Outcome, folder: Option<PathBuf>) -> Result<ControlFlow<()>> {
+    fn pass_on(&mut self, outcome: PodResult, folder: Option<PathBuf>) -> Result<ControlFlow<()>> {
         let has_verdict = matches!(outcome.code, Some(0..=2));
         let results = folder
             .as_ref()
@@ -142,11 +142,11 @@ mod tests {
                 Ok(ControlFlow::Continue(()))
             },
         };
-        let outcome = |key: &str, code| Outcome {
+        let outcome = |key: &str, code| PodResult {
             key: key.to_owned(),
             code: Some(code),
             folder: Some("test/time".into()),
-            ..Outcome::default()
+            ..PodResult::default()
         };
         let files = store.path().join("files");
         for (key, code) in [("a", 0), ("a", 0), ("a", 1), ("unknown", 0)] {
@@ -156,7 +156,7 @@ mod tests {
         }
         ledger.deliver_truncated(outcome("b", 0)).expect("delivered");
         ledger.deliver_truncated(outcome("c", 1)).expect("delivered");
-        let skipped = Outcome {
+        let skipped = PodResult {
             skipped: true,
             ..outcome("d", 0)
         };

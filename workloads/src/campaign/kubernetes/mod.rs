@@ -90,7 +90,7 @@ impl Remote<'_> {
         let mut spec = self.spec(orders, &std::path::absolute(store)?);
         // The output may end up in a log.
         spec.env.clear();
-        nemesis::out::text(self.manifests(&self.new_name(), &spec)?.to_yaml()?);
+        nemesis::os::out::text(self.manifests(&self.new_name(), &spec)?.to_yaml()?);
         Ok(())
     }
 

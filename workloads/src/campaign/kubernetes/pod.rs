@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::archive::{Packer, unpack};
 use super::protocol::{
-    FILES, Message, Order, Outcome, PARTS, Reply, SPEC, SUBCOMMAND, Spec, VERSION, receive, send, share,
+    FILES, Message, Order, PARTS, PodResult, Reply, SPEC, SUBCOMMAND, Spec, VERSION, receive, send, share,
 };
 use crate::campaign::child::{Attempts, Ran};
 use crate::campaign::execute::fits;
@@ -194,10 +194,10 @@ impl<'a> Worker<'a> {
     /// Puts an outcome in the outbox, and deletes the run's folder. `None` is a run that did not fit the budget.
     fn post(&self, number: usize, order: &Order, ran: Option<Ran>) -> Result<()> {
         let path = self.home.join(OUTBOX).join(format!("{number:09}.json"));
-        let mut outcome = Outcome {
+        let mut outcome = PodResult {
             key: order.key.clone(),
             skipped: ran.is_none(),
-            ..Outcome::default()
+            ..PodResult::default()
         };
         if let Some(ran) = ran {
             if let Some(folder) = &ran.folder {
@@ -270,9 +270,9 @@ fn collect(home: &Path, follow: bool) -> Result<u8> {
     let mut heartbeat = Instant::now();
     loop {
         for path in outbox(home)? {
-            let outcome: Outcome = serde_json::from_slice(&fs::read(&path)?)?;
+            let outcome: PodResult = serde_json::from_slice(&fs::read(&path)?)?;
             let (archive, has_archive) = (path.with_extension("gz"), outcome.bytes > 0);
-            send(&mut output, &Message::Outcome(outcome))?;
+            send(&mut output, &Message::PodResult(outcome))?;
             if has_archive {
                 io::copy(&mut File::open(&archive)?, &mut output)?;
                 output.flush()?;

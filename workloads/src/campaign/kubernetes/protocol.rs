@@ -74,8 +74,8 @@ pub(super) fn share<T>(items: &[T], index: usize, pods: usize) -> impl Iterator<
 pub(super) enum Message {
     /// The last line that the current run printed. Also a heartbeat.
     Progress(String),
-    /// Followed by [`Outcome::bytes`] bytes of archive. The pod keeps both until it gets [`Reply::Recorded`].
-    Outcome(Outcome),
+    /// Followed by [`PodResult::bytes`] bytes of archive. The pod keeps both until it gets [`Reply::Recorded`].
+    PodResult(PodResult),
 }
 
 /// A line to a pod.
@@ -90,7 +90,7 @@ pub(super) enum Reply {
 
 /// How an [`Order`] ended.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Outcome {
+pub(super) struct PodResult {
     pub(super) key: String,
     /// It did not fit the budget, and was not run.
     pub(super) skipped: bool,

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::archive::unpack;
 use super::manifest::CONTAINER;
-use super::protocol::{HOME, Message, Outcome, Reply, SUBCOMMAND, VERSION, receive, send};
+use super::protocol::{HOME, Message, PodResult, Reply, SUBCOMMAND, VERSION, receive, send};
 
 /// A collector sends a line every second. After this long without a byte, the connection is taken to be dead.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -23,12 +23,12 @@ pub(super) enum Event {
     Progress(String),
     /// An outcome whose archive, if it has one, is unpacked in `files`. The pod keeps it until `recorded` is used.
     Delivered {
-        outcome: Outcome,
+        outcome: PodResult,
         files: PathBuf,
         recorded: Sender<()>,
     },
     /// An outcome whose archive was cut off.
-    Truncated(Outcome),
+    Truncated(PodResult),
     /// The last event of a stream. `error` is kubectl's, if the pod sent nothing.
     Closed {
         pod: String,
@@ -120,10 +120,10 @@ impl Reader {
             self.heard = true;
             match message {
                 Message::Progress(line) => drop(self.events.send(Event::Progress(line))),
-                Message::Outcome(outcome) if !self.download(outcome.bytes)? => {
+                Message::PodResult(outcome) if !self.download(outcome.bytes)? => {
                     let _ = self.events.send(Event::Truncated(outcome));
                 }
-                Message::Outcome(outcome) => {
+                Message::PodResult(outcome) => {
                     let ((recorded, is_recorded), files) = (channel(), self.files.clone());
                     let _ = self.events.send(Event::Delivered {
                         outcome,

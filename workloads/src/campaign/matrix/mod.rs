@@ -13,12 +13,10 @@ use super::series::Pods;
 use super::soak::{failures, folder, remainder, seeds, settings};
 use super::{Campaign, Edition, Jobs, ManyArgs, NamedRun, Tally, Trial};
 use crate::cluster::binary::Binary;
-use crate::config::{
-    ClusterKind, RunArgs, RunOptions, Settings, is_fault, is_fault_of, unsupported_by, workload,
-};
+use crate::config::{ClusterKind, RunArgs, Settings, is_fault, is_fault_of, unsupported_by, workload};
 use crate::record::folder::write_whole;
-use crate::system::SystemSpec;
-use crate::workload::{AnyWorkload, Workload};
+use crate::system::System;
+use crate::workload::AnyWorkload;
 use table::{Cell, Table};
 
 /// Flags of `matrix`.
@@ -29,7 +27,7 @@ pub struct MatrixArgs {
     pub systems: Vec<String>,
     /// Comma-separated workloads. Default: all
     #[arg(long, value_delimiter = ',', value_parser = workload, value_name = "NAME,...")]
-    pub workloads: Vec<&'static Workload>,
+    pub workloads: Vec<AnyWorkload>,
     /// Comma-separated sets of faults, with + between the faults of a set: none,partition,kill+pause. Default: --nemesis
     #[arg(long, value_delimiter = ',', value_name = "FAULT+...,...")]
     pub nemeses: Vec<String>,
@@ -55,18 +53,7 @@ pub struct Matrix(Vec<Combination>);
 
 impl Matrix {
     /// Validates all arguments before anything is run.
-    ///
-    /// # Errors
-    /// When a system, a workload or a fault is unknown, or no combination can run.
     pub fn new(args: &MatrixArgs) -> Result<Self> {
-        Self::with_options(args, &RunOptions::default())
-    }
-
-    /// Like [`Matrix::new`], with further options for every run.
-    ///
-    /// # Errors
-    /// As [`Matrix::new`].
-    pub fn with_options(args: &MatrixArgs, options: &RunOptions) -> Result<Self> {
         let run = &args.many.run;
         if run.plan.is_some() {
             bail!("`matrix` does not take --plan: remove it, or use `run` or `soak`");
@@ -82,9 +69,9 @@ impl Matrix {
                 .map(|faults| faults.split('+').map(str::to_owned).collect())
                 .collect(),
         };
-        let found = systems.iter().map(|name| Ok((name, SystemSpec::find(name)?)));
-        let found: Vec<(&String, SystemSpec)> = found.collect::<Result<_>>()?;
-        let mut workloads = Vec::from_iter(args.workloads.iter().map(|it| AnyWorkload::from_released(it)));
+        let found = systems.iter().map(|name| Ok((name, System::find(name)?)));
+        let found: Vec<(&String, System)> = found.collect::<Result<_>>()?;
+        let mut workloads = args.workloads.clone();
         let known = || found.iter().flat_map(|(_, system)| AnyWorkload::all_of(system));
         if let Some(unknown) = workloads
             .iter()
@@ -113,7 +100,7 @@ impl Matrix {
                 .filter(|(_, other)| other.name == system.name)
                 .count();
             let called = if alike > 1 { name.as_str() } else { &system.name };
-            let is_local = options.jobs.is_none() && !options.placement.is_own();
+            let is_local = run.jobs.is_none() && !run.placement.is_own();
             let missing = (run.cluster == ClusterKind::Lab && is_local)
                 .then(|| Binary::of(system, run.bug.map(|bug| bug.name)).err())
                 .flatten();
@@ -126,14 +113,15 @@ impl Matrix {
                 for nemesis in &nemeses {
                     let args = RunArgs {
                         system: (*name).clone(),
-                        workload: workload.released(),
+                        workload,
                         nemesis: nemesis.clone(),
                         ..run.clone()
                     };
                     let config = match unsupported_by(workload, system).or_else(|| missing.clone()) {
                         Some(why) => Err(why),
-                        None => Settings::for_system(system.clone(), &args, options)
-                            .map_err(|error| format!("{error:#}")),
+                        None => {
+                            Settings::for_system(system.clone(), &args).map_err(|error| format!("{error:#}"))
+                        }
                     };
                     combinations.push(Combination {
                         system: called.to_owned(),
@@ -155,23 +143,15 @@ impl Matrix {
         Ok(Self(combinations))
     }
 
-    /// Runs the matrix, and returns the worst verdict as an exit code (see [`Tally::exit_code`]).
-    ///
-    /// # Errors
-    /// When nothing can be run, or the folder cannot be written.
-    pub fn run(&self, args: &MatrixArgs) -> Result<u8> {
-        self.run_with(args, Jobs::ONE)
-    }
-
-    /// Like [`Matrix::run`], but `jobs` sets how many clusters may run at once.
-    pub(crate) fn run_with(&self, args: &MatrixArgs, jobs: Jobs) -> Result<u8> {
+    /// Runs the matrix, and returns the worst verdict as an exit code.
+    pub(crate) fn run(&self, args: &MatrixArgs, jobs: Jobs) -> Result<u8> {
         let configs: Vec<Settings> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
         let common: Vec<String> = configs.iter().flat_map(settings).collect();
         let names_faults = !(args.nemeses.is_empty() && args.many.run.nemesis.is_empty());
         let pods = Pods::new("matrix", &args.many, &configs, names_faults)?;
         let edition = match &pods {
             Some(pods) => pods.edition(common),
-            None => Edition::of_runs(common, &configs)?,
+            None => Edition::of(common, &configs)?,
         };
         let out = folder(&args.many, "matrix", "matrix", &edition.settings);
         // Run every combination with one seed before moving to the next seed.
@@ -182,7 +162,7 @@ impl Matrix {
         {
             return Ok(0);
         }
-        let mut campaign = Campaign::open_with(&args.many, &out, &edition, jobs)?;
+        let mut campaign = Campaign::open(&args.many, &out, &edition, jobs)?;
         let ending = campaign.execute(&tasks, pods.as_ref())?;
         let cells = self.0.iter().map(|one| {
             let tasks = seeds.clone().filter_map(|seed| one.task(seed));
@@ -238,13 +218,14 @@ impl Combination {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{Cli, Command};
-    use clap::Parser;
+    use crate::cli::{Command, Parsed};
 
     fn matrix(words: &[&str]) -> Result<Matrix> {
         let words = [&["workloads", "matrix", "--cluster", "docker"], words].concat();
-        match Cli::try_parse_from(words).expect("understood").command {
-            Some(Command::Matrix(args)) => Matrix::new(&args),
+        match Command::parse(words).expect("understood") {
+            Command::Matrix {
+                flags: Parsed(args), ..
+            } => Matrix::new(&args),
             _ => panic!("a matrix"),
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::ledger::Ledger;
-use super::search::Search;
+use super::search::Reducer;
 use crate::campaign::experiment::Recipe;
 use crate::verdict::absence::{Outcome, Rate};
 
@@ -48,7 +48,7 @@ impl Forecast {
                 Outcome::Passed
             }))
         };
-        let search = Search {
+        let search = Reducer {
             runner: &mut runner,
             ledger: &mut self.start.clone(),
             proof_start: self.proof_start,

@@ -7,28 +7,24 @@ mod forecast;
 mod journal;
 mod ledger;
 mod onset;
-mod released;
 mod script;
 mod search;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use std::{fmt, fs};
 
 use anyhow::{Context, Result};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-pub use released::{Answer, Candidate, Shrunk, shrink};
-
 use super::experiment::{Baseline, CANDIDATE, LiveRunner, Order, Recipe, Subject, edition, fingerprint};
 use super::{Attempts, Executor, Jobs, Journal, Results, STOPPED, forget};
-use crate::config::{RunConfig, RunOptions, Settings, command_on, duration, is_in_scope, latest};
+use crate::config::{Settings, command_on, duration, is_in_scope, latest};
 use crate::exercise::Script;
 use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::{runs_below, write_whole};
@@ -38,7 +34,7 @@ use crate::verdict::absence::{Outcome, Rate, listed};
 use forecast::Forecast;
 use journal::{Trials, Tried};
 use ledger::Ledger;
-use search::Search;
+use search::Reducer;
 
 /// The subdirectory of the run that holds the reduction.
 const FOLDER: &str = "reduced";
@@ -124,15 +120,7 @@ pub struct Failing {
 
 impl Failing {
     /// Opens the run to reduce.
-    ///
-    /// # Errors
-    /// When the run does not exist, did not fail, or has unreadable settings.
-    pub fn open(args: &ReduceArgs) -> Result<Self> {
-        Self::open_trusting(args, false)
-    }
-
-    /// Like [`Failing::open`], with the value of `--run-program`.
-    pub(crate) fn open_trusting(args: &ReduceArgs, run_program: bool) -> Result<Self> {
+    pub(crate) fn open(args: &ReduceArgs, run_program: bool) -> Result<Self> {
         let subject = Subject::open(&args.run)?;
         let consent = if run_program {
             Consent::Flag(true)
@@ -147,22 +135,14 @@ impl Failing {
     }
 
     /// Reduces the run. Returns 1 if it fails again, and 2 if it does not or the command was interrupted.
-    ///
-    /// # Errors
-    /// When nothing can be run, or the folder cannot be written.
-    pub fn reduce(&self, args: &ReduceArgs) -> Result<u8> {
-        self.reduce_with_jobs(args, Jobs::ONE)
-    }
-
-    /// Like [`Failing::reduce`], but `jobs` sets how many clusters may run at once.
-    pub(crate) fn reduce_with_jobs(&self, args: &ReduceArgs, jobs: Jobs) -> Result<u8> {
+    pub(crate) fn reduce(&self, args: &ReduceArgs, jobs: Jobs) -> Result<u8> {
         if args.fresh {
             Journal::<Tried>::begin_anew(&make(&self.folder)?.join(JOURNAL))?;
             let _ = fs::remove_file(self.folder.join(FOLDER).join(RESULT));
             let _ = fs::remove_file(self.folder.join(EXPLAINED));
         }
         let attempts = Attempts::new()?.with_jobs(jobs);
-        let Some(reduced) = reduce_with(&self.folder, &self.config, &args.reduction, &attempts)? else {
+        let Some(reduced) = reduce(&self.folder, &self.config, &args.reduction, &attempts)? else {
             nemesis::say!("{STOPPED}");
             return Ok(2);
         };
@@ -171,7 +151,7 @@ impl Failing {
             nemesis::say!("Signature: {}", finding.signature);
             finding.evidence.iter().for_each(|line| nemesis::say!("  {line}"));
             if let Some(cause) = stated_cause(&self.folder) {
-                nemesis::say!("Cause: {}", nemesis::out::one_line(&cause));
+                nemesis::say!("Cause: {}", nemesis::os::out::one_line(&cause));
             }
         }
         nemesis::say!("reproduce with: {}", command_on("replay", &self.folder));
@@ -196,25 +176,7 @@ fn make(folder: &Path) -> Result<PathBuf> {
 }
 
 /// Reduces the failing run in `folder`, resuming an earlier reduction if there is one. Returns `None` if interrupted.
-///
-/// # Errors
-/// When nothing can be run, or the folder cannot be written.
-pub fn reduce(
-    folder: &Path,
-    config: &RunConfig,
-    args: &ReductionArgs,
-    attempts: &Attempts,
-) -> Result<Option<Reduced>> {
-    reduce_with(
-        folder,
-        &Settings::from_released(config, &RunOptions::default())?,
-        args,
-        attempts,
-    )
-}
-
-/// See [`reduce`].
-pub(crate) fn reduce_with(
+pub(crate) fn reduce(
     folder: &Path,
     config: &Settings,
     args: &ReductionArgs,
@@ -227,7 +189,7 @@ pub(crate) fn reduce_with(
         store: &out.join("runs"),
         deadline: Instant::now().checked_add(args.reduce_budget),
     };
-    if let Some(path) = &subject.options.script {
+    if let Some(path) = &subject.args.script {
         return script::reduce(
             &subject,
             Script::read(path)?,
@@ -369,7 +331,7 @@ fn experiment(
     };
     let mut runner =
         |recipe: &Recipe| run(recipe, &forecast).inspect(|it| forecast.outcomes.push(it.clone()));
-    let search = Search {
+    let search = Reducer {
         runner: &mut runner,
         ledger: &mut ledger,
         proof_start,

@@ -25,7 +25,7 @@ const LONGEST_CALM: Duration = Duration::from_secs(30);
 /// The runs that a round spends on one control, with those of the best recipe.
 const CONTROL_RUNS: usize = 10;
 
-pub(super) struct Search<'a> {
+pub(super) struct Reducer<'a> {
     pub(super) runner: &'a mut dyn Runner,
     pub(super) ledger: &'a mut Ledger,
     /// When the proof of the original finding begins.
@@ -36,7 +36,7 @@ pub(super) struct Search<'a> {
     pub(super) is_cut_short: bool,
 }
 
-impl Search<'_> {
+impl Reducer<'_> {
     /// Runs experiments until none is open or fits the budget. Returns whether none is open.
     pub(super) fn run(mut self) -> Result<bool> {
         let original = self.ledger.adopted[0].clone();

@@ -48,7 +48,7 @@ fn search(
         }))
     };
     let proof_start = Duration::from_secs(26);
-    let search = Search {
+    let search = Reducer {
         runner: &mut runner,
         ledger,
         proof_start,
@@ -230,7 +230,7 @@ fn explained(seed: u64, own: &str, needed: &str, chance: f64, symptoms: &[&str])
         ))
     };
     let mut ledger = Ledger::new(Recipe::example(&["pause", "clock", "kill", needed]));
-    let search = Search {
+    let search = Reducer {
         runner: &mut runner,
         ledger: &mut ledger,
         proof_start: Duration::from_secs(16),
@@ -355,7 +355,7 @@ fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Outcome) -> (Vec
             };
         }))
     };
-    let search = Search {
+    let search = Reducer {
         runner: &mut runner,
         ledger: &mut ledger,
         proof_start: original.length(),

@@ -112,7 +112,7 @@ impl Replay {
             Consent::Flag(args.run_program),
         )?;
         ensure!(
-            args.at.is_none() || subject.options.simulate,
+            args.at.is_none() || subject.args.simulate,
             "--at requires a simulated finding; `workloads replay --simulate` makes one of this finding"
         );
         let nodes = subject.executed.nodes;
@@ -122,14 +122,14 @@ impl Replay {
                 "--node {node}: the run's nodes are n1 to n{nodes}"
             );
         }
-        subject.options.simulate |= args.simulate;
-        subject.options.known_bug.extend(args.known_bug.iter().cloned());
+        subject.args.simulate |= args.simulate;
+        subject.args.known_bug.extend(args.known_bug.iter().cloned());
         let settings = |system: &Option<String>| {
             let mut run = subject.args.clone();
             if let Some(system) = system {
                 (run.system, run.bug) = (system.clone(), None);
             }
-            Settings::new(&run, &subject.options)
+            Settings::new(&run)
         };
         Ok(Self::Run(Box::new(RunReplay {
             target: settings(&args.system)?,
@@ -176,7 +176,7 @@ fn first_finding(folder: &Path) -> Option<PathBuf> {
 }
 
 /// One replay of a finding of either kind.
-struct Session<'a> {
+struct RunningReplay<'a> {
     args: &'a ReplayArgs,
     attempts: Attempts,
     store: PathBuf,
@@ -190,7 +190,7 @@ fn new_store(folder: &Path) -> Result<PathBuf> {
     Ok(store)
 }
 
-impl<'a> Session<'a> {
+impl<'a> RunningReplay<'a> {
     fn start(args: &'a ReplayArgs, store: PathBuf, bug: &Signature) -> Result<Self> {
         nemesis::say!("replaying `{bug}`");
         Ok(Self {
@@ -283,9 +283,9 @@ impl<'a> Session<'a> {
         }
         let (grade, sentence) = (decision.grade(), conclusion(&decision, before, now, &args.waive));
         for what in not_checked.iter().filter(|_| grade.is_pass()) {
-            nemesis::say!("Not checked: {}", nemesis::out::one_line(what));
+            nemesis::say!("Not checked: {}", nemesis::os::out::one_line(what));
         }
-        nemesis::say!("{}", nemesis::out::one_line(&sentence));
+        nemesis::say!("{}", nemesis::os::out::one_line(&sentence));
         Ok(grade.exit_code())
     }
 }
@@ -299,7 +299,7 @@ fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
         .entry(found_on.unwrap_or_default())
         .or_insert(rate);
     baseline.evidence.required.add_failure(&reached);
-    let session = &Session::start(args, new_store(&finding.folder)?, &finding.bug)?;
+    let session = &RunningReplay::start(args, new_store(&finding.folder)?, &finding.bug)?;
     let side = |name, system: Option<String>| {
         let fingerprint = finding.fingerprint(system.as_deref())?;
         anyhow::Ok(session.side(name, fingerprint, move |label, required| {
@@ -345,7 +345,7 @@ impl RunReplay {
             };
             return simulated::look_inside(&exact.context("the run has no simulation.json")?, stop, &store);
         }
-        let session = Session::start(args, store, bug)?;
+        let session = RunningReplay::start(args, store, bug)?;
         let (executor, recipe) = (session.executor(), &self.baseline.recipe.clone());
         let runner = |config| LiveRunner::new(executor, config, self.subject.finding.all_symptoms());
         let (live, evidence) = (RefCell::new(runner(&self.target)), &mut self.baseline.evidence);

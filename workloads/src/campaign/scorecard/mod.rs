@@ -21,8 +21,8 @@ use anyhow::{Result, bail};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-pub use crate::system::planted_bugs::{BUGS, Bug, Preset, QUICK};
-pub use table::{Figures, Row, Table};
+pub use crate::system::planted_bugs::{BUGS, Bug, QUICK};
+pub use table::Table;
 pub use trial::{Against, Plan, Trial};
 
 pub use super::Verdict;
@@ -31,7 +31,7 @@ use super::{Attempts, Journal, STOPPED, fits, forget, score};
 use crate::cluster::binary::Binary;
 use crate::config::duration;
 use crate::record::folder::write_whole;
-use crate::system::SystemSpec;
+use crate::system::System;
 use tally::Tally;
 
 /// The time limit of a run with a bug's preset, in seconds.
@@ -92,7 +92,7 @@ struct Edition {
 /// When nothing can be run, or the folder cannot be written.
 pub fn run(args: &ScorecardArgs) -> Result<u8> {
     let deadline = args.budget.and_then(|budget| Instant::now().checked_add(budget));
-    let system = SystemSpec::find("kvnode")?;
+    let system = System::find("kvnode")?;
     let plans = match args.clean_runs {
         Some(count) => tally::plans(count, args.first_seed, DEFAULT_S),
         None => plans(args)?,
@@ -210,14 +210,13 @@ fn write(out: &Path, table: &Table) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{Cli, Command};
-    use clap::Parser;
+    use crate::cli::Command;
     use std::collections::BTreeSet;
 
     fn args(words: &[&str]) -> ScorecardArgs {
         let words = [&["workloads", "scorecard"], words].concat();
-        match Cli::try_parse_from(words).expect("understood").command {
-            Some(Command::Scorecard(args)) => args,
+        match Command::parse(words).expect("understood") {
+            Command::Scorecard(args) => args,
             _ => panic!("a scorecard"),
         }
     }

@@ -198,7 +198,6 @@ fn busy() -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
 
     fn plan() -> Plan {
         Plan {
@@ -216,13 +215,9 @@ mod tests {
     #[test]
     fn a_plan_is_a_command_line_that_is_understood() {
         let plan = plan();
-        let words = [vec!["workloads".to_owned()], plan.arguments()].concat();
-        let cli = crate::cli::Cli::try_parse_from(words).expect("understood");
-        let Some(crate::cli::Command::Run(args)) = cli.command else {
-            panic!("a run")
-        };
+        let args = crate::config::RunArgs::parse(plan.arguments()).expect("understood");
         assert_eq!(args.bug.map(|bug| bug.name), Some("no-fsync"));
-        assert_eq!(args.workload.name, "append");
+        assert_eq!(args.workload.name(), "append");
         assert_eq!(args.nemesis, ["power-failure", "kill"]);
         assert_eq!((args.at_once, args.nodes), (Some(2), 3));
         assert_eq!((args.seed, args.time_limit), (Some(7), Duration::from_secs(60)));

@@ -11,13 +11,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use clap::Args;
 
-use super::reduce;
 use super::reduce::{Reduced, ReductionArgs};
 use super::{
     Attempts, Edition, Ending, Executor, Finished, Job, Jobs, Journal, Limit, Ran, Strategy, Trial, Verdict,
-    keep, timeout_of,
+    keep, reduce, timeout_of,
 };
-use crate::config::{RunArgs, RunConfig, RunOptions, Settings, command_on, duration};
+use crate::config::{RunArgs, Settings, command_on, duration};
 use crate::verdict::company::Review;
 pub(crate) use pods::Pods;
 
@@ -56,23 +55,7 @@ pub struct ManyArgs {
     pub run: RunArgs,
 }
 
-/// A run to perform.
-#[derive(Debug, Clone)]
-pub struct Task {
-    /// Its name in the output, such as `seed 7`.
-    pub name: String,
-    /// The run's settings.
-    pub config: RunConfig,
-}
-
-impl Task {
-    fn with(&self, config: Settings) -> NamedRun {
-        let name = self.name.clone();
-        NamedRun { name, config }
-    }
-}
-
-/// One run of a campaign. [`Task`] is its counterpart in the public API.
+/// One run of a campaign.
 pub(super) struct NamedRun {
     /// Its name in the output, such as `seed 7`.
     pub(super) name: String,
@@ -92,20 +75,7 @@ pub struct Campaign<'a> {
 
 impl<'a> Campaign<'a> {
     /// Opens or creates the campaign in `out`, and removes runs that a killed command left incomplete.
-    ///
-    /// # Errors
-    /// When the folder cannot be read or written, is in use, or holds runs of another edition.
-    pub fn open(args: &'a ManyArgs, out: &'a Path, edition: &Edition) -> Result<Self> {
-        Self::open_with(args, out, edition, Jobs::ONE)
-    }
-
-    /// Like [`Campaign::open`], but `jobs` sets how many clusters may run at once.
-    pub(super) fn open_with(
-        args: &'a ManyArgs,
-        out: &'a Path,
-        edition: &Edition,
-        jobs: Jobs,
-    ) -> Result<Self> {
+    pub(super) fn open(args: &'a ManyArgs, out: &'a Path, edition: &Edition, jobs: Jobs) -> Result<Self> {
         let runs = out.join("runs");
         fs::create_dir_all(&runs).with_context(|| {
             format!(
@@ -138,12 +108,6 @@ impl<'a> Campaign<'a> {
     }
 
     /// The latest trial of this task, if it has run.
-    #[must_use]
-    pub fn trial(&self, task: &Task) -> Option<&Trial> {
-        self.trial_of(&task.with(Settings::describing(&task.config)))
-    }
-
-    /// See [`Campaign::trial`].
     pub(super) fn trial_of(&self, task: &NamedRun) -> Option<&Trial> {
         let arguments = task.config.arguments();
         let mut made = self.journal.entries().iter().rev();
@@ -169,21 +133,7 @@ impl<'a> Campaign<'a> {
         Reduced::read(&self.folder(trial)?)
     }
 
-    /// Runs the tasks that have no verdict yet, in order, and prints a line for each.
-    ///
-    /// # Errors
-    /// When a run cannot be started or recorded. A run without a verdict is recorded, and is not an error.
-    pub fn carry_out(&mut self, tasks: &[Task]) -> Result<Ending> {
-        let run = |task: &Task| {
-            // Keep the arguments identical to those that `trial` looks up.
-            let mut config = Settings::from_released(&task.config, &RunOptions::default())?;
-            (config.consistency, config.fault_duration, config.recovery) = (None, None, None);
-            Ok(task.with(config))
-        };
-        self.execute(&tasks.iter().map(run).collect::<Result<Vec<_>>>()?, None)
-    }
-
-    /// Like [`Campaign::carry_out`], in `pods` if there are any.
+    /// Runs the tasks that have no verdict yet, in `pods` if there are any, and prints a line for each.
     pub(super) fn execute(&mut self, tasks: &[NamedRun], pods: Option<&Pods<'_>>) -> Result<Ending> {
         let done = tasks.iter().filter(|task| self.judged(task).is_some()).count();
         if done > 0 {
@@ -311,7 +261,7 @@ impl<'a> Campaign<'a> {
         else {
             return Ok(());
         };
-        if let Some(reduced) = reduce::reduce_with(&folder, &task.config, &reduction, &self.attempts)? {
+        if let Some(reduced) = reduce::reduce(&folder, &task.config, &reduction, &self.attempts)? {
             nemesis::say!("{:11}{}", "", reduced.sentence());
         }
         Ok(())
@@ -409,28 +359,29 @@ mod tests {
     use super::*;
     use crate::campaign::child::tests::program;
     use crate::campaign::tally::tests::trial;
-    use crate::cli::{Command, parse};
+    use crate::cli::{Command, Parsed};
 
     /// Runs seeds 1 to 3 with a program that exits with `code`. Returns how many runs were started.
     fn runs_started(out: &Path, flags: &str, code: u8) -> usize {
         let line = format!("workloads soak --nemesis none --no-reduce {flags}");
-        let (cli, options) =
-            parse(Vec::from_iter(line.split_whitespace().map(str::to_owned))).expect("parses");
-        let Some(Command::Soak(soak)) = cli.command else {
+        let Ok(Command::Soak {
+            flags: Parsed(soak), ..
+        }) = Command::parse(line.split_whitespace())
+        else {
             panic!("not a soak");
         };
         let tasks = [1, 2, 3].map(|seed| NamedRun {
             name: seed.to_string(),
             config: Settings {
                 seed,
-                ..Settings::new(&soak.many.run, &options).expect("valid")
+                ..Settings::new(&soak.many.run).expect("valid")
             },
         });
         let edition = Edition {
             settings: Vec::new(),
             programs: [].into(),
         };
-        let mut campaign = Campaign::open(&soak.many, out, &edition).expect("opens");
+        let mut campaign = Campaign::open(&soak.many, out, &edition, Jobs::ONE).expect("opens");
         campaign.attempts = Arc::new(program(out, &format!("exit {code}")));
         let before = campaign.journal.entries().len();
         campaign.execute(&tasks, None).expect("executed");

@@ -12,7 +12,7 @@ use super::bugs::Bugs;
 use super::reduce::Reduced;
 use super::series::Pods;
 use super::{Campaign, Edition, Ending, Jobs, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
-use crate::config::{RunConfig, RunOptions, Settings};
+use crate::config::Settings;
 use crate::record::folder::write_whole;
 
 /// The default first seed. It is fixed, so that a resumed command refers to the same runs.
@@ -29,29 +29,13 @@ pub struct SoakArgs {
     pub many: ManyArgs,
 }
 
-/// Runs the seeds; returns the worst verdict as an exit code (see [`Tally::exit_code`]).
-///
-/// # Errors
-/// When nothing can be run, or the folder cannot be written.
-pub fn run(config: RunConfig, args: &SoakArgs) -> Result<u8> {
-    run_with(config, args, &RunOptions::default())
-}
-
-/// Like [`run`], with further options for every run.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(config: RunConfig, args: &SoakArgs, options: &RunOptions) -> Result<u8> {
-    repeat(Settings::from_released(&config, options)?, args, Jobs::ONE)
-}
-
-/// See [`run`].
+/// Runs the seeds, and returns the worst verdict as an exit code.
 pub(crate) fn repeat(config: Settings, args: &SoakArgs, jobs: Jobs) -> Result<u8> {
     let configs = std::slice::from_ref(&config);
     let pods = Pods::new("soak", &args.many, configs, !args.many.run.nemesis.is_empty())?;
     let edition = match &pods {
         Some(pods) => pods.edition(settings(&config)),
-        None => Edition::of_runs(settings(&config), configs)?,
+        None => Edition::of(settings(&config), configs)?,
     };
     let out = folder(&args.many, "soak", &config.test_name(), &edition.settings);
     let tasks: Vec<NamedRun> = seeds(&args.many, args.runs)
@@ -68,7 +52,7 @@ pub(crate) fn repeat(config: Settings, args: &SoakArgs, jobs: Jobs) -> Result<u8
     {
         return Ok(0);
     }
-    let mut campaign = Campaign::open_with(&args.many, &out, &edition, jobs)?;
+    let mut campaign = Campaign::open(&args.many, &out, &edition, jobs)?;
     let ending = campaign.execute(&tasks, pods.as_ref())?;
     let trials: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial_of(task)).collect();
     let tally = Tally::of(trials.iter().copied());

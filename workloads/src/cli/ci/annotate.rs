@@ -10,8 +10,8 @@ use clap::{Args, ValueEnum};
 
 use super::{Found, Severity, runs};
 use crate::config::latest;
-use crate::system::quoted;
 use crate::verdict::Grade;
+use nemesis::os::shell::quoted;
 
 /// Flags of `annotate`.
 #[derive(Debug, Clone, Args)]
@@ -66,7 +66,7 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
     }
     for annotation in runs.iter().flat_map(annotations) {
         // These are the only workflow commands that the program prints; their text is already escaped.
-        nemesis::out::text(annotation.said(form) + "\n");
+        nemesis::os::out::text(annotation.said(form) + "\n");
     }
     let Some(path) = &args.summary else { return Ok(()) };
     let cannot = || format!("cannot append to the summary {}", path.display());
@@ -192,7 +192,7 @@ impl Annotation {
                     .chars()
                     .map(|c| if c.is_control() { ' ' } else { c })
                     .collect();
-                nemesis::out::one_line(&format!("{}: {}: {text}", self.level, self.title))
+                nemesis::os::out::one_line(&format!("{}: {}: {text}", self.level, self.title))
             }
         }
     }
@@ -200,7 +200,7 @@ impl Annotation {
 
 /// Escapes the message of a workflow command. A line break would end the command, and could start another.
 fn message(text: &str) -> String {
-    nemesis::out::inert(&text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A"))
+    nemesis::os::out::inert(&text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A"))
 }
 
 /// Escapes a property of a workflow command, in which commas and colons are also special.

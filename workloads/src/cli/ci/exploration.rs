@@ -3,7 +3,7 @@
 use super::indented;
 use crate::crash::{Summary, Verdict};
 use crate::report::{junit_of_one, markdown};
-use crate::system::quoted;
+use nemesis::os::shell::quoted;
 
 impl Summary {
     /// A line with the command that was run, unless the results are too old to record it.

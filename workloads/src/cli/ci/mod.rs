@@ -19,9 +19,9 @@ use crate::record::results::Results;
 use crate::record::{origin, results};
 use crate::verdict::{Assessment, Grade, Validity};
 
-pub use annotate::{AnnotateArgs, Form, annotate};
-pub(super) use bundle::bundle_with;
-pub use bundle::{BundleArgs, bundle};
+pub use annotate::{AnnotateArgs, annotate};
+pub use bundle::BundleArgs;
+pub(super) use bundle::bundle;
 
 /// The directory of a run, or of `crash`.
 #[derive(Debug)]

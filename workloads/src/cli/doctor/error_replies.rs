@@ -1,6 +1,6 @@
 //! Tests a system file's rules against made-up error responses, such as a proxy's.
 
-use super::Finding;
+use super::Complaint;
 use crate::system::{Answer, Bindings, CallTemplate, DriverKind, Outcome, Ruling, System, classify, is_read};
 
 /// Statuses after which a write may have taken effect: the system, or a proxy in front of it, gave up waiting.
@@ -13,20 +13,15 @@ const NOT_FOUND: [&str; 3] = ["", "<html>Not Found</html>", "{\"detail\":\"Not F
 const BODIES: [&str; 3] = ["", "{}", "<html>Service Unavailable</html>"];
 
 /// Finds the rules of `system` that give an ambiguous response a definite outcome. It needs no running node.
-#[must_use]
-pub fn too_trusting(system: &System) -> Vec<Finding> {
-    unsafe_rules(system, false)
-}
-
-/// Like [`too_trusting`]. `bare_404` says that the system's own 404 has an empty body, so a rule for that status cannot
+/// `bare_404` says that the system's own 404 has an empty body, so a rule for that status cannot
 /// be expected to check the body.
-pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
+pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Complaint> {
     let mut findings = Vec::new();
     for (name, operation) in &system.operation {
         let over_http = operation
             .steps
             .iter()
-            .all(|step| matches!(step.call, CallTemplate::Http { .. }));
+            .all(|step| !matches!(step.call, CallTemplate::Command(_)));
         for (number, step) in operation.steps.iter().enumerate() {
             let writes = !is_read(name) && !step.reads_only;
             let ruled = |status: u16, body: &str| {
@@ -67,7 +62,7 @@ pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
                 } else {
                     "an error".to_owned()
                 };
-                findings.push(Finding::new(
+                findings.push(Complaint::new(
                     name,
                     format!("{place}unsafe rule: {status} with {shown} is classified as {claim}, but {why}"),
                 ));
@@ -79,7 +74,7 @@ pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
             };
             if over_http && let Some((status, claim)) = ELSEWHERE.iter().find_map(|at| Some((at, lands(at)?)))
             {
-                findings.push(Finding::new(
+                findings.push(Complaint::new(
                     name,
                     format!(
                         "{place}unsafe rule: a {status} redirect is classified as {claim}. Classify it as \
@@ -94,7 +89,7 @@ pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
                 && let Some(body) = NOT_FOUND.iter().find(missing)
             {
                 let shown = if body.is_empty() { "an empty body" } else { body };
-                findings.push(Finding::new(
+                findings.push(Complaint::new(
                     name,
                     format!(
                         "{place}unsafe rule: a 404 with {shown} is read as a missing key, but a proxy or a \
@@ -109,7 +104,7 @@ pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
                 && let Some(Outcome::Ok { value, .. }) = ruled(200, "<html>It works!</html>")
             {
                 let value = value.map_or_else(|| "no value".to_owned(), |value| value.to_string());
-                findings.push(Finding::new(
+                findings.push(Complaint::new(
                     name,
                     format!(
                         "{place}unsafe rule: a 200 with <html>It works!</html> is classified as ok with \

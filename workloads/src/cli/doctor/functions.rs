@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use nemesis::fault::HoldPoint;
-use nemesis::internal::{ArmedHold, Function, traced_functions};
-use nemesis::target::Target;
+use nemesis::ArmedHold;
+use nemesis::fault::target::Target;
+use nemesis::fault::{Function, HoldPoint};
 use tokio::task::block_in_place;
 
 use crate::cluster::Cluster;
-use crate::system::SystemSpec;
+use crate::system::System;
 
 /// The most patterns that are suggested.
 const SUGGESTED: usize = 8;
@@ -17,8 +17,8 @@ const SUGGESTED: usize = 8;
 const STANDARD: [&str; 4] = ["std", "core", "alloc", "__gnu_cxx"];
 
 /// The pattern with which the doctor traces the nodes.
-pub(super) fn pattern(system: &SystemSpec) -> &str {
-    system.deployment.startup.functions.as_deref().unwrap_or("*")
+pub(super) fn pattern(system: &System) -> &str {
+    system.node.functions.as_deref().unwrap_or("*")
 }
 
 /// Awaits `requests`, and returns their result and the functions that ran meanwhile.
@@ -39,10 +39,10 @@ pub(super) async fn watch<T>(cluster: &Cluster, requests: impl Future<Output = T
 /// If the system file has a `functions` pattern, prints how many functions match it and how many of them ran. Otherwise
 /// suggests patterns for the functions in `ran`. Neither case fails the doctor's check, because a hunt also works
 /// without holding functions.
-pub(super) fn report(system: &SystemSpec, cluster: &Cluster, ran: &BTreeSet<String>) {
-    let traced = block_in_place(|| traced_functions(&cluster.nemesis.lock()));
+pub(super) fn report(system: &System, cluster: &Cluster, ran: &BTreeSet<String>) {
+    let traced = block_in_place(|| cluster.nemesis.lock().traced_functions());
     let traced = traced.map(|all| Vec::from_iter(all.into_iter().map(|(function, _)| function)));
-    match (&system.deployment.startup.functions, traced) {
+    match (&system.node.functions, traced) {
         (Some(pattern), Ok(all)) => nemesis::say!(
             "  ✓ {:<44} {} match `{pattern}`, and {} of them ran",
             "functions to hold",

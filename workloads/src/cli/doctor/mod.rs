@@ -26,13 +26,12 @@ use anyhow::{Context, Result};
 use checker::history::Value;
 use clap::Args;
 use nemesis::FaultKind;
-use nemesis::target::Target;
+use nemesis::fault::target::Target;
 use tokio::task::block_in_place;
 
-pub use error_replies::too_trusting;
 use error_replies::unsafe_rules;
 use replication::Writes;
-pub use trial::{Trial, trials};
+pub use trial::trials;
 
 use crate::client::exercise::Exerciser;
 use crate::client::{Client, Response};
@@ -42,8 +41,7 @@ use crate::generator::Invocation;
 use crate::record::folder::RunDir;
 use crate::simulation::guest;
 use crate::system::{
-    CONSISTENCY_MODEL, CallTemplate, Clients, Method, Outcome, Step, System, SystemSpec, is_read,
-    reply_status,
+    CONSISTENCY_MODEL, CallTemplate, Clients, Method, Outcome, Step, System, is_read, reply_status,
 };
 
 /// How long a ready cluster may take to elect a leader.
@@ -98,14 +96,14 @@ impl DoctorArgs {
 
 /// A problem in a system file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub struct Complaint {
     /// The operation, or other section of the file, that has the problem.
     pub operation: String,
     /// The problem and how to fix it, in one line.
     pub message: String,
 }
 
-impl Finding {
+impl Complaint {
     fn new(operation: &str, message: impl Into<String>) -> Self {
         Self {
             operation: operation.to_owned(),
@@ -115,23 +113,7 @@ impl Finding {
 }
 
 /// Examines `system` on a running cluster. Returns 0 if it finds no problem, else 1.
-///
-/// # Errors
-/// When the node cannot be started, which means that the file's start command is wrong. The error says what happened.
-pub fn run(args: &DoctorArgs, system: &System) -> Result<u8> {
-    run_with(args, system, &Placement::default())
-}
-
-/// Like [`run`], on a cluster of the user's own if `placement` names one.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(args: &DoctorArgs, system: &System, placement: &Placement) -> Result<u8> {
-    examine_system(args, &SystemSpec::from_released(system)?, placement)
-}
-
-/// See [`run_with`].
-pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: &Placement) -> Result<u8> {
+pub(super) fn examine_system(args: &DoctorArgs, system: &System, placement: &Placement) -> Result<u8> {
     if args.check {
         // Assume that the system's 404 has no body: only a running node could show otherwise.
         let findings = unsafe_rules(system, true)
@@ -210,7 +192,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
 }
 
 /// Prints the findings and returns the exit code.
-fn report(args: &DoctorArgs, system: &SystemSpec, findings: &[Finding]) -> u8 {
+fn report(args: &DoctorArgs, system: &System, findings: &[Complaint]) -> u8 {
     let is_program = system.client.is_some();
     for finding in findings {
         if is_program && !finding.operation.contains('.') && ![NODE, STORE].contains(&&*finding.operation) {
@@ -232,7 +214,7 @@ fn report(args: &DoctorArgs, system: &SystemSpec, findings: &[Finding]) -> u8 {
 }
 
 /// Runs all checks against a running node, a paused node and a dead node.
-async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> Result<Vec<Finding>> {
+async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Result<Vec<Complaint>> {
     let client = cluster.client(system, args.timeout)?;
     cluster.wait_ready(system, &client).await?;
     cluster.set_up(system, &client).await.context("setup failed")?;
@@ -264,7 +246,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     if writes == Writes::Failed {
         let advice = cluster.listening_advice(&node.id, node.client);
         findings
-            .extend(advice.map(|advice| Finding::new(NODE, format!("no node accepted a write. {advice}"))));
+            .extend(advice.map(|advice| Complaint::new(NODE, format!("no node accepted a write. {advice}"))));
     }
     findings.extend(transactions::examine(system, &client, node.client).await);
     findings.extend(workloads::examine(system, &client, &members, cluster.folder()).await?);
@@ -277,7 +259,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
         findings.extend(replication::examine(system, &client, cluster, node, others).await);
     }
     findings.extend(check_leader(system, &client, cluster, is_sharded).await);
-    findings.extend(cluster.bypass().map(|seen| Finding::new(NODE, seen)));
+    findings.extend(cluster.bypass().map(|seen| Complaint::new(NODE, seen)));
     findings.extend(check_terms(system, &client, cluster).await);
     findings.extend(check_state_digest(system, &client, node.client).await);
     if let Some(request) = cluster.replica_request(system) {
@@ -287,7 +269,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
             if error.is_some() { "!" } else { "✓" },
             "state of the replica"
         );
-        findings.extend(error.map(|error| Finding::new("replica", error)));
+        findings.extend(error.map(|error| Complaint::new("replica", error)));
     }
     // The programs of a built-in system are written only for a run.
     let here = system.here.as_ref().filter(|_| !cluster.outlives_run());
@@ -295,7 +277,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
         let listed = exerciser.sequences(node, 0).await.err().map(|it| it.to_string());
         let error = listed.or(exerciser.dump(&client, node, (0, 1)).await.err());
         nemesis::say!("  {} dump of [exercise]", if error.is_some() { "!" } else { "✓" });
-        findings.extend(error.map(|error| Finding::new("exercise", error)));
+        findings.extend(error.map(|error| Complaint::new("exercise", error)));
     }
     functions::report(system, cluster, &functions_run);
     if cluster.outlives_run() {
@@ -342,15 +324,15 @@ async fn has_bare_404(system: &System, client: &Client, node: SocketAddr) -> boo
 }
 
 /// Reports the placeholders that nothing replaces, and that would therefore be sent or compared as literal text.
-fn unfilled(system: &SystemSpec) -> impl Iterator<Item = Finding> {
+fn unfilled(system: &System) -> impl Iterator<Item = Complaint> {
     let found = system.unfilled_placeholders().into_iter();
-    found.map(|(section, message)| Finding::new(&section, message))
+    found.map(|(section, message)| Complaint::new(&section, message))
 }
 
 /// Reports a system file that supports no workload, and so cannot be tested.
-fn no_load(system: &SystemSpec) -> Option<Finding> {
+fn no_load(system: &System) -> Option<Complaint> {
     next_step::first_workload(system).is_none().then(|| {
-        Finding::new(
+        Complaint::new(
             "operation",
             "no workload can run: define at least [operation.get] and [operation.set]",
         )
@@ -363,7 +345,7 @@ async fn check_leader(
     client: &Client,
     cluster: &Cluster,
     is_sharded: bool,
-) -> Option<Finding> {
+) -> Option<Complaint> {
     let prober = cluster.leader_prober(system, client)?;
     let begun = Instant::now();
     let (mut leaders, mut stranger) = (BTreeSet::new(), None);
@@ -409,25 +391,25 @@ async fn check_leader(
         for (place, member) in cluster.members.iter().enumerate() {
             let (_, response) = Response::during(prober.standing(place, ELECTED)).await;
             let text = response.map_or("response: none".to_owned(), |it| it.to_string());
-            nemesis::say!("      {} {}", member.id, nemesis::out::one_line(&text));
+            nemesis::say!("      {} {}", member.id, nemesis::os::out::one_line(&text));
         }
     }
     let section = system.leader.as_ref().map_or("requests.leader", |_| "leader");
-    (mark == "!").then(|| Finding::new(section, format!("{seen}. {advice}")))
+    (mark == "!").then(|| Complaint::new(section, format!("{seen}. {advice}")))
 }
 
 /// `exclusive_terms` checks nothing unless the nodes report their terms.
-async fn check_terms(system: &SystemSpec, client: &Client, cluster: &Cluster) -> Option<Finding> {
+async fn check_terms(system: &System, client: &Client, cluster: &Cluster) -> Option<Complaint> {
     system.has_exclusive_terms.then_some(())?;
     let prober = cluster.leader_prober(system, client)?;
     let advice = "`exclusive_terms` is set, but no node reports a term. Make `term` point to it";
     let reports = prober.standings(ELECTED).await;
     let mut terms = reports.into_iter().filter_map(|(_, report)| report?.term);
-    terms.next().is_none().then(|| Finding::new("leader", advice))
+    terms.next().is_none().then(|| Complaint::new("leader", advice))
 }
 
 /// If the replicas expose a digest of their state, checks that it has both the applied index and the hash.
-async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) -> Option<Finding> {
+async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) -> Option<Complaint> {
     let state = system.state.as_ref()?;
     let complaint = match client.get(node, &state.path).await {
         Err(error) => Some(format!("no response from {}: {error}", state.path)),
@@ -440,11 +422,11 @@ async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) 
     };
     let mark = if complaint.is_some() { "!" } else { "✓" };
     nemesis::say!("  {mark} {:<44}", "digest of the replicated state");
-    complaint.map(|message| Finding::new("state", message))
+    complaint.map(|message| Complaint::new("state", message))
 }
 
 /// Runs the trials against one node, in order, and prints each result.
-pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Finding> {
+pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Complaint> {
     let (mut findings, mut late) = (Vec::new(), None);
     // `was_written` tracks whether the last write was acknowledged. A read that misses an acknowledged write is
     // retried, in case the write becomes visible late. `may_settle` is cleared once such retries have not helped, so
@@ -497,7 +479,7 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
         let hint =
             is_written_by_get(system, f).then_some("; writes are sent with GET: is a `method` missing?");
         let message = |complaint: String| complaint + hint.unwrap_or_default();
-        findings.extend(complaint.map(message).map(|message| Finding::new(f, message)));
+        findings.extend(complaint.map(message).map(|message| Complaint::new(f, message)));
     }
     // Report a write that became visible late only if the store promises linearizability. Weaker models may allow it.
     let is_linearizable = system
@@ -509,7 +491,7 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
             "the store acknowledged a write {waited:.1?} before the same node returned it. The rules are right: the store \
              must apply a write before it responds. `workloads run` reports this as a stale read"
         );
-        Finding::new(STORE, message)
+        Complaint::new(STORE, message)
     }));
     findings
 }
@@ -535,7 +517,7 @@ async fn when_stopped(
     client: &Client,
     node: SocketAddr,
     is_paused: bool,
-) -> (Vec<Finding>, Option<String>) {
+) -> (Vec<Complaint>, Option<String>) {
     let (mut findings, mut refused) = (Vec::new(), None);
     let state = if is_paused { "paused" } else { "dead" };
     let asked = ["get", "set"]
@@ -554,7 +536,7 @@ async fn when_stopped(
                     "a {state} node returned {}: another process is serving its port",
                     shown(&outcome)
                 );
-                findings.push(Finding::new(f, message));
+                findings.push(Complaint::new(f, message));
                 "!"
             }
             (Outcome::Fail { error }, "set") if is_paused => {

@@ -3,16 +3,17 @@
 use super::DoctorArgs;
 use crate::cluster::Isolation;
 use crate::config::{Placement, unsupported_by};
-use crate::system::{SystemSpec, quoted};
+use crate::system::System;
 use crate::workload::AnyWorkload;
+use nemesis::os::shell::quoted;
 
 /// The default workload if the system supports it, or else the first that it supports.
-pub(super) fn first_workload(system: &SystemSpec) -> Option<AnyWorkload> {
+pub(super) fn first_workload(system: &System) -> Option<AnyWorkload> {
     AnyWorkload::all_of(system).find(|workload| unsupported_by(*workload, system).is_none())
 }
 
 /// Prints a command that tests the system on `nodes` nodes.
-pub(super) fn suggest(args: &DoctorArgs, system: &SystemSpec, nodes: u8, placement: &Placement) {
+pub(super) fn suggest(args: &DoctorArgs, system: &System, nodes: u8, placement: &Placement) {
     let Some(workload) = first_workload(system) else {
         return;
     };

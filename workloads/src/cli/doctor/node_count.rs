@@ -7,14 +7,14 @@ use anyhow::{Context, Result, bail};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
 
-use crate::system::SystemSpec;
+use crate::system::System;
 
 /// The exit code of a doctor whose cluster did not start.
 const NOT_STARTED: i32 = 255;
 
 /// Repeats this program's command line with `--nodes N` until the cluster starts, and returns that exit code. Each
 /// attempt is a process of its own, because a process can enter only one lab.
-pub(super) fn try_counts(system: &SystemSpec) -> Result<u8> {
+pub(super) fn try_counts(system: &System) -> Result<u8> {
     let mut first_error = None;
     for count in system.sizes() {
         let mut command = Command::new(std::env::current_exe()?);

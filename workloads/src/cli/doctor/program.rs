@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use checker::history::Value;
 
-use super::Finding;
+use super::Complaint;
 use crate::client::Client;
 use crate::generator::Invocation;
 use crate::system::{Outcome, System};
@@ -25,10 +25,10 @@ pub(super) async fn failed_while_paused(
     client: &Client,
     node: SocketAddr,
     error: &str,
-) -> Option<Finding> {
+) -> Option<Complaint> {
     let seen = "a write to a paused node was classified as fail";
     if !client.is_program() {
-        return Some(Finding::new(
+        return Some(Complaint::new(
             "set",
             format!("{seen}, but it may still take effect: {error}"),
         ));
@@ -37,7 +37,7 @@ pub(super) async fn failed_while_paused(
     while resumed.elapsed() < WINDOW {
         if client.invoke(system, node, &read).await == Outcome::told(Value::Int(1)) {
             let advice = "respond with `info` unless the request was certainly not sent";
-            return Some(Finding::new(
+            return Some(Complaint::new(
                 "client",
                 format!("{seen}, but it took effect: {advice}"),
             ));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use checker::history::Value;
 
-use super::{ELECTED, Finding, NODE, shown};
+use super::{Complaint, ELECTED, NODE, shown};
 use crate::client::Client;
 use crate::cluster::{Cluster, Member};
 use crate::generator::Invocation;
@@ -57,7 +57,7 @@ pub(super) async fn served_first<'a>(
 }
 
 /// Builds the finding that the nodes have not formed one cluster. `seen` describes the evidence.
-pub(super) fn not_formed(cluster: &Cluster, seen: &str) -> Finding {
+pub(super) fn not_formed(cluster: &Cluster, seen: &str) -> Complaint {
     let mut members = cluster.serving().iter();
     let advice = members.find_map(|member| cluster.listening_advice(&member.id, member.client));
     let advice = advice.unwrap_or_else(|| {
@@ -66,7 +66,7 @@ pub(super) fn not_formed(cluster: &Cluster, seen: &str) -> Finding {
             cluster.folder().display()
         )
     });
-    Finding::new(NODE, format!("the cluster has not formed: {seen}. {advice}"))
+    Complaint::new(NODE, format!("the cluster has not formed: {seen}. {advice}"))
 }
 
 /// Whether `read` succeeded, and returned something other than `wanted`.
@@ -100,7 +100,7 @@ pub(super) async fn examine(
     cluster: &Cluster,
     first: &Member,
     others: &[&Member],
-) -> Vec<Finding> {
+) -> Vec<Complaint> {
     let (mut findings, mut unreached) = (Vec::new(), Vec::new());
     if !system.operation.contains_key("set") {
         return findings;
@@ -174,7 +174,7 @@ async fn read_back(
 
 /// Returns a finding if `read`, which followed a set on `writer`, shows a problem. `wanted` is the value written, or
 /// `None` if the set was not acknowledged.
-fn complaint(writer: &Member, reader: &Member, read: &Outcome, wanted: Option<&Value>) -> Option<Finding> {
+fn complaint(writer: &Member, reader: &Member, read: &Outcome, wanted: Option<&Value>) -> Option<Complaint> {
     let (writer, reader) = (&writer.id, &reader.id);
     match read {
         Outcome::Ok {
@@ -184,7 +184,7 @@ fn complaint(writer: &Member, reader: &Member, read: &Outcome, wanted: Option<&V
                 "a set on {writer} was classified as ok, but a get on {reader} still read {value} after {ELECTED:?}. \
                  Either the nodes do not form one cluster, or the ok rule also matches when {writer} redirects the write"
             );
-            Some(Finding::new("set", message))
+            Some(Complaint::new("set", message))
         }
         Outcome::Fail { error } if is_elsewhere(error) => None,
         Outcome::Fail { error } | Outcome::Info { error } => {
@@ -193,7 +193,7 @@ fn complaint(writer: &Member, reader: &Member, read: &Outcome, wanted: Option<&V
                  serves; or, if the node redirects to the leader, add a rule with outcome \"elsewhere\"; or, if only the \
                  first node serves clients, set clients = \"first\""
             );
-            Some(Finding::new("get", message))
+            Some(Complaint::new("get", message))
         }
         _ => None,
     }

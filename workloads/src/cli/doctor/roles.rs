@@ -4,20 +4,19 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use nemesis::NodeState;
-use nemesis::internal::Record;
-use nemesis::node::EndStatus;
+use nemesis::fault::node::EndStatus;
+use nemesis::{NodeState, Record};
 use tokio::task::block_in_place;
 
-use super::Finding;
+use super::Complaint;
 use crate::cluster::Cluster;
-use crate::system::SystemSpec;
+use crate::system::System;
 
 /// How long the processes must stay up after the cluster is ready.
 const WATCHED: Duration = Duration::from_secs(3);
 
 /// A finding for each role with a node that has exited since the cluster became `ready`.
-pub(super) async fn examine(system: &SystemSpec, cluster: &Cluster, ready: Instant) -> Result<Vec<Finding>> {
+pub(super) async fn examine(system: &System, cluster: &Cluster, ready: Instant) -> Result<Vec<Complaint>> {
     let (deployment, mut findings) = (&system.deployment, Vec::new());
     if deployment.roles.is_empty() || cluster.outlives_run() {
         return Ok(findings);
@@ -25,7 +24,7 @@ pub(super) async fn examine(system: &SystemSpec, cluster: &Cluster, ready: Insta
     // A supervisor hides a failure by starting the node again, so watch for a whole period.
     let is_supervised = deployment.roles.values().any(|role| role.restart.is_some());
     let (sender, failures) = std::sync::mpsc::channel();
-    nemesis::internal::observe(&mut cluster.nemesis.lock(), move |record| {
+    cluster.nemesis.lock().observe(move |record| {
         if let Record::Ended { node, status, .. } = record
             && *status != Some(EndStatus::Exited(0))
         {
@@ -62,7 +61,7 @@ pub(super) async fn examine(system: &SystemSpec, cluster: &Cluster, ready: Insta
                     "{seen}; check its `command`. Its last log lines:{}",
                     cluster.log_tail(node)
                 );
-                findings.push(Finding::new(&format!("role.{name}"), message));
+                findings.push(Complaint::new(&format!("role.{name}"), message));
                 ("!", seen)
             }
             None => ("✓", "keeps running".to_owned()),

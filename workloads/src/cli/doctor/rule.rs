@@ -9,7 +9,7 @@ use checker::history::{Header, History, ProcessId};
 use checker::{CheckOptions, ModelName, Verdict};
 use tokio::task::block_in_place;
 
-use super::Finding;
+use super::Complaint;
 use crate::analysis::Note;
 use crate::analysis::rule::{self, Settling};
 use crate::client::Client;
@@ -67,7 +67,7 @@ impl RuleTrial {
         system: &System,
         client: &Client,
         node: &Member,
-    ) -> Option<Finding> {
+    ) -> Option<Complaint> {
         Note::LoadOver { cut_short: None }.record(&self.recorder, "load-over");
         let mut settling = Settling::of(&self.workload, reads, true).filter(|_| is_fresh);
         loop {
@@ -84,13 +84,13 @@ impl RuleTrial {
             }
         }
         let checked = block_in_place(|| self.check(is_fresh));
-        let (mark, seen) = checked.unwrap_or_else(|error| ("!", nemesis::out::chain(&error)));
+        let (mark, seen) = checked.unwrap_or_else(|error| ("!", nemesis::os::out::chain(&error)));
         let what = format!("{}: the rule", self.name);
         nemesis::say!(
             "  {mark} {what:<44} {}",
             if mark == "!" { "see below" } else { &seen }
         );
-        (mark == "!").then(|| Finding::new(&format!("workload.{}", self.name), seen))
+        (mark == "!").then(|| Complaint::new(&format!("workload.{}", self.name), seen))
     }
 
     /// The mark of the trial, and what was seen.

@@ -8,10 +8,10 @@ use super::DoctorArgs;
 use crate::record::folder::RunDir;
 use crate::runner::guest_inputs;
 use crate::simulation::{Guest, Simulation, kernel};
-use crate::system::SystemSpec;
+use crate::system::System;
 
 /// Returns the doctor's exit code.
-pub(super) fn examine(args: &DoctorArgs, system: &SystemSpec, nodes: u8) -> Result<u8> {
+pub(super) fn examine(args: &DoctorArgs, system: &System, nodes: u8) -> Result<u8> {
     system.require_file("--simulate")?;
     kernel()?;
     let mut inputs = guest_inputs(system, args.system(), None)?;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value as Json, json};
 
-use super::{Finding, shown};
+use super::{Complaint, shown};
 use crate::client::Client;
 use crate::generator::Invocation;
 use crate::system::{Outcome, System};
@@ -49,7 +49,7 @@ fn script(workload: &Workload, system: &System) -> Vec<(&'static str, Json, Opti
 }
 
 /// Runs a few transactions of each such workload, one at a time, so that none may abort.
-pub(super) async fn examine(system: &System, client: &Client, node: SocketAddr) -> Vec<Finding> {
+pub(super) async fn examine(system: &System, client: &Client, node: SocketAddr) -> Vec<Complaint> {
     let mut findings = Vec::new();
     for workload in workload::all().filter(|workload| workload.is_interactive(system)) {
         for (f, value, expected) in script(workload, system) {
@@ -73,7 +73,7 @@ pub(super) async fn examine(system: &System, client: &Client, node: SocketAddr) 
                     "{}: {f} {value} returned `{found}` instead of `{expected}`",
                     workload.name
                 );
-                findings.push(Finding::new("client", message));
+                findings.push(Complaint::new("client", message));
                 break;
             }
         }

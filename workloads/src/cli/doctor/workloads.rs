@@ -8,12 +8,12 @@ use anyhow::Result;
 use checker::history::Nanos;
 
 use super::rule::RuleTrial;
-use super::{Finding, shown};
+use super::{Complaint, shown};
 use crate::client::Client;
 use crate::cluster::Member;
 use crate::config::unsupported_by;
 use crate::generator::{Context, Next};
-use crate::system::{ErrorCode, Outcome, SystemSpec, is_elsewhere};
+use crate::system::{ErrorCode, Outcome, System, is_elsewhere};
 use crate::workload::{AnyWorkload, Load, LoadOptions, OwnWorkload, Say};
 
 /// How many operations of each workload are sent.
@@ -22,18 +22,18 @@ const OPERATIONS: usize = 40;
 /// Sends the first operations of each such workload, one at a time. Every function must succeed at least once, and a
 /// user's rule must accept the history, which is written to `folder`.
 pub(super) async fn examine(
-    system: &SystemSpec,
+    system: &System,
     client: &Client,
     nodes: &[&Member],
     folder: &Path,
-) -> Result<Vec<Finding>> {
+) -> Result<Vec<Complaint>> {
     let (mut findings, mut is_fresh) = (Vec::new(), true);
     let is_tried = |it: &AnyWorkload| it.is_verbatim(system) && unsupported_by(*it, system).is_none();
     for workload in AnyWorkload::all_of(system).filter(is_tried) {
         let own = match OwnWorkload::examine(workload, system, 0) {
             Ok(own) => own,
             Err(error) => {
-                findings.push(Finding::new("workload", nemesis::out::chain(&error)));
+                findings.push(Complaint::new("workload", nemesis::os::out::chain(&error)));
                 continue;
             }
         };
@@ -58,7 +58,7 @@ pub(super) async fn examine(
                 "{what} never succeeded; the last outcome was `{}`",
                 shown(&outcome)
             );
-            findings.extend((!is_ok).then(|| Finding::new(f, message)));
+            findings.extend((!is_ok).then(|| Complaint::new(f, message)));
         }
         if let Some(trial) = trial {
             let reads = load.final_reads(0);
@@ -79,7 +79,7 @@ async fn best_outcomes<'a>(
     workload: AnyWorkload,
     load: &mut dyn Load,
     mut trial: Option<&mut RuleTrial>,
-    system: &SystemSpec,
+    system: &System,
     client: &Client,
     nodes: &[&'a Member],
 ) -> (BTreeMap<&'static str, Outcome>, &'a Member) {

@@ -22,7 +22,7 @@ impl IntegerKeys {
                 let kind = words.first().map(|word| word.fill(&Bindings::new()));
                 matches!(kind.as_deref(), Some("read" | "write" | "cas"))
             }
-            CallTemplate::Http { .. } => false,
+            _ => false,
         };
         let mut steps = system.operation.values().flat_map(|operation| &operation.steps);
         steps.all(|step| is_lin_kv(&step.call)).then(Self::default)

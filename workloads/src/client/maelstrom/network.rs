@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use nemesis::link::Distribution;
+use nemesis::fault::link::Distribution;
 use nemesis::{LinkMatrix, NodeId};
 use parking_lot::Mutex;
 use rand::rngs::ChaCha12Rng;

@@ -6,12 +6,12 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail};
-use nemesis::internal::{find_file, path_folders};
+use nemesis::os::search_path::{find_file, path_folders};
 
 use super::cargo::{self, HEARTBEAT};
 use super::installed;
 use super::package::Package;
-use crate::system::quoted;
+use nemesis::os::shell::quoted;
 
 pub(super) const NAME: &str = "ordeal-drivers";
 
@@ -24,7 +24,7 @@ pub(crate) fn drivers() -> Result<PathBuf> {
     if let Some(path) = FOUND.get() {
         return Ok(path.clone());
     }
-    let search = Search {
+    let search = DriverPlaces {
         bin: Package::ours(NAME)?.beside,
         path: path_folders(),
         cargo: env::var_os("CARGO").map_or_else(|| "cargo".into(), PathBuf::from),
@@ -35,7 +35,7 @@ pub(crate) fn drivers() -> Result<PathBuf> {
 }
 
 /// Where to look.
-struct Search {
+struct DriverPlaces {
     /// The folder of the running program.
     bin: PathBuf,
     path: Vec<PathBuf>,
@@ -44,7 +44,7 @@ struct Search {
     package: Option<PathBuf>,
 }
 
-impl Search {
+impl DriverPlaces {
     fn run(&self) -> Result<PathBuf> {
         if let Some(found) = find_file(NAME, std::iter::once(&self.bin).chain(&self.path)) {
             return Ok(std::path::absolute(found)?);
@@ -105,7 +105,7 @@ mod tests {
             fs::write(at(path), text).expect("written");
         };
         let find = |cargo: &str| {
-            let search = Search {
+            let search = DriverPlaces {
                 bin: at("target/release"),
                 path: vec![at("path")],
                 cargo: cargo.into(),

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use nemesis::internal::{find_file, path_folders};
+use nemesis::os::search_path::{find_file, path_folders};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
 use super::PLANTED;
-use crate::system::quoted;
+use nemesis::os::shell::quoted;
 
 /// The program `name`, with or without planted bugs, for a `workloads` that is installed in the folder `bin`.
 ///

@@ -19,11 +19,11 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use nemesis::internal::{find_file, path_folders};
+use nemesis::os::search_path::{find_file, path_folders};
 use sha2::{Digest, Sha256};
 
 use crate::client::ProtoDecoder;
-use crate::system::{System, SystemSpec};
+use crate::system::System;
 pub(crate) use cache::CACHE_LOCK;
 pub(crate) use client::client_program;
 pub(crate) use drivers::drivers;
@@ -46,17 +46,8 @@ pub struct Binary {
 const PLANTED: &str = "planted-bugs";
 
 impl Binary {
-    /// Finds or builds the program that `system` starts, with planted bugs if `bug` is given.
-    ///
-    /// # Errors
-    /// If it cannot be built or found, has planted bugs although `--bug` was not given, or does not know the
-    /// bug.
-    pub fn provide(system: &System, bug: Option<&str>) -> Result<Self> {
-        Self::of(&SystemSpec::from_released(system)?, bug)
-    }
-
     /// See [`Self::provide`].
-    pub(crate) fn of(system: &SystemSpec, bug: Option<&str>) -> Result<Self> {
+    pub(crate) fn of(system: &System, bug: Option<&str>) -> Result<Self> {
         system.require_command()?;
         // A missing client program is reported before any node starts.
         if let Some(client) = &system.client {

@@ -18,8 +18,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use nemesis::cluster_file::BackendKind;
-use nemesis::docker::DockerBackend;
+use nemesis::backend::docker::DockerBackend;
+use nemesis::control::cluster_file::BackendKind;
 use nemesis::{FaultSpec, NodeId};
 use rand::RngExt;
 use rand::rngs::ChaCha12Rng;
@@ -34,7 +34,7 @@ use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::{Cluster, Member, Parts, binary};
 use crate::client::KeySpace;
 use crate::record::folder::{RunDir, write_whole};
-use crate::system::{System, SystemSpec};
+use crate::system::System;
 
 /// The built-in compose file, embedded so that an installed `workloads` has it.
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.yml");
@@ -58,15 +58,7 @@ pub fn image() -> Result<(String, String)> {
     Ok((image, id))
 }
 
-impl Cluster {
-    /// Starts the five containers; returns when they run, not when they are ready.
-    ///
-    /// # Errors
-    /// If Docker or Compose is missing or fails.
-    pub fn start_docker(system: &System, dir: &RunDir, seed: u64) -> Result<Self> {
-        ComposeProvisioner::built_in()?.up(&SystemSpec::from_released(system)?, dir, seed, &[])
-    }
-}
+impl Cluster {}
 
 /// Starts private copies of a compose project.
 pub(super) struct ComposeProvisioner {
@@ -94,7 +86,7 @@ impl ComposeProvisioner {
         Self::new(Project::from_text(COMPOSE_FILE, ("ORDEAL_SUBNET", &subnet))?)
     }
 
-    fn up(&self, system: &SystemSpec, dir: &RunDir, seed: u64, faults: &[FaultSpec]) -> Result<Cluster> {
+    fn up(&self, system: &System, dir: &RunDir, seed: u64, faults: &[FaultSpec]) -> Result<Cluster> {
         let (project, nodes) = (&self.project, self.project.nodes());
         let file = match &project.file {
             Some(file) => file.clone(),

@@ -35,7 +35,7 @@ impl Project {
     /// Reads the user's file. `services` are the nodes; if it is empty, all services are.
     pub(crate) fn open(file: &Path, services: &[String], system: &System) -> Result<Self> {
         let (model, profiles) = resolve_once(file)?;
-        let project = Self::new(model, &profiles, services, system.node.port);
+        let project = Self::new(model, &profiles, services, system.node.first_port());
         Ok(Self {
             file: Some(file.to_owned()),
             ..project.with_context(|| file.display().to_string())?

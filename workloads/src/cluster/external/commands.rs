@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use nemesis::probe::LinkProbe;
+use nemesis::fault::probe::LinkProbe;
 use nemesis::{Ability, Backend, BackendError, Link, LinkMatrix, NodeId, NodeState, Unsupported};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -26,7 +26,8 @@ use super::endpoint::Endpoint;
 use crate::client::Client;
 use crate::cluster::janitor::Janitor;
 use crate::cluster::provisioner::StartPlan;
-use crate::system::{Bindings, CommandTemplate, FaultCommands, System, quoted};
+use crate::system::{Bindings, CommandTemplate, FaultCommands, System};
+use nemesis::os::shell::quoted;
 
 /// How long a command may run.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use nemesis::cluster_file::{self, BackendKind, ClusterNode};
-use nemesis::site::Site;
-use nemesis::ssh::{SshBackend, SshCluster};
-use nemesis::watchdog::Watchdog;
+use nemesis::backend::ssh::{SshBackend, SshCluster};
+use nemesis::control::attach::Site;
+use nemesis::control::cluster_file::{self, BackendKind};
+use nemesis::control::watchdog::Watchdog;
+use nemesis::fault::node::ClusterNode;
 use nemesis::{Ability, Backend, FaultSpec, NodeId};
 use tokio::runtime::Runtime;
 
@@ -21,7 +22,7 @@ pub(crate) use endpoint::parse as parse_endpoint;
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::{Cluster, Member, Parts};
 use crate::client::{Client, KeySpace};
-use crate::system::{ExternalFaults, FaultCommands, System, SystemSpec};
+use crate::system::{ExternalFaults, FaultCommands, System};
 
 /// The endpoints of a running cluster, and the means of injecting faults into it.
 pub(crate) struct External {
@@ -31,7 +32,7 @@ pub(crate) struct External {
 
 impl External {
     /// Resolves the endpoints and checks that each accepts connections.
-    pub(crate) fn connect(typed: &[String], system: &SystemSpec) -> Result<Self> {
+    pub(crate) fn connect(typed: &[String], system: &System) -> Result<Self> {
         let mut endpoints: Vec<Endpoint> = Vec::new();
         for (index, text) in (1..).zip(typed) {
             let endpoint = Endpoint::connect(index, text)?;

@@ -16,7 +16,8 @@ use super::protocol::{Call, FromRunner, Order, ToRunner, VERSION};
 use super::{IN_POD, Kubernetes, STORE, files};
 use crate::cluster::janitor::Janitor;
 use crate::record::folder::RunDir;
-use crate::system::{System, quoted};
+use crate::system::System;
+use nemesis::os::shell::quoted;
 
 /// The folder of the system file in the runner's pod.
 const SYSTEM: &str = "system";
@@ -71,7 +72,7 @@ impl Kubernetes {
                 .collect::<Vec<Ability>>(),
         )?;
         let order = self.upload(run, &stream)?;
-        let session = Session {
+        let session = PodRun {
             stream,
             pods,
             reported: Mutex::default(),
@@ -172,7 +173,7 @@ fn with_local_paths(line: &str, local: &str) -> String {
 }
 
 /// A run in progress.
-struct Session {
+struct PodRun {
     stream: Stream,
     pods: Pods,
     /// The pod states last sent to the runner.
@@ -180,7 +181,7 @@ struct Session {
     is_over: AtomicBool,
 }
 
-impl Session {
+impl PodRun {
     /// Returns the runner's own outcome.
     fn serve(&self, order: Order, dir: &RunDir, interrupt: &AtomicBool) -> Result<Result<(), String>> {
         self.report();

@@ -105,7 +105,7 @@ impl Link {
             .iter()
             .try_for_each(|path| send(path.as_path()));
         let _ = self.send(&FromRunner::Done(
-            outcome.and(sent).map_err(|error| nemesis::out::chain(&error)),
+            outcome.and(sent).map_err(|error| nemesis::os::out::chain(&error)),
         ));
         loop {
             std::thread::park();

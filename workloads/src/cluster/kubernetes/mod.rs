@@ -47,7 +47,7 @@ impl Kubernetes {
                 selection: None,
             });
         }
-        let named = Some(system.node.port).filter(|port| *port != 0);
+        let named = Some(system.node.first_port()).filter(|port| *port != 0);
         let mut selection = Selection::find(flags, named)?;
         let port = match (named, &selection.ports()[..]) {
             (Some(port), _) | (None, &[port]) => port,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::backend::kubernetes::{DELETE_POD, PodState};
-use nemesis::cluster_file::{BackendKind, ClusterFile};
+use nemesis::control::cluster_file::{BackendKind, ClusterFile};
 use nemesis::fault::probe::LinkProbe;
 use nemesis::{Ability, Backend, BackendError, LinkMatrix, Nemesis, NodeId, NodeState, Unsupported};
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use crate::cluster::leader::ProberSlot;
 use crate::cluster::provisioner::{Provisioned, StartPlan};
 use crate::cluster::{Cluster, Parts, programs};
 use crate::record::folder::RunDir;
-use crate::system::{Member, SystemSpec};
+use crate::system::{Member, System};
 
 /// How often the latest addresses are passed on to the clients.
 const FOLLOW_EVERY: Duration = Duration::from_millis(20);
@@ -77,7 +77,7 @@ pub(super) fn start(link: &'static Link, plan: &StartPlan<'_>) -> Result<Cluster
 struct Follower {
     first: Vec<Member>,
     moves: Moves,
-    system: SystemSpec,
+    system: System,
     dir: RunDir,
     programs: Option<Arc<Programs>>,
     file: ClusterFile,
@@ -112,7 +112,7 @@ impl Follower {
                     node.address = member.client.ip().to_string();
                     node.url = format!("{}://{}", self.system.driver.scheme(), member.client);
                 }
-                nemesis.set_asker(self.prober_slot.admin_client(&self.file, &self.system)?);
+                nemesis.set_admin(self.prober_slot.admin_client(&self.file, &self.system)?);
                 is_nemesis_behind = false;
             }
             drop(nemesis);

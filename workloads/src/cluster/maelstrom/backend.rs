@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use nemesis::probe::LinkProbe;
+use nemesis::fault::probe::LinkProbe;
 use nemesis::{Ability, Backend, BackendError, LinkMatrix, NodeId, NodeState, Unsupported};
 
 use super::Network;

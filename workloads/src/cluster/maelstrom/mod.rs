@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Result;
 use nemesis::NodeId;
-use nemesis::lab::Seat;
+use nemesis::backend::lab::LabHandle;
 use serde_json::json;
 
 use super::lab::{LabSpec, create_node_dir, stops};
@@ -34,7 +34,7 @@ struct Nodes {
     network: Arc<Network>,
     processes: Arc<Vec<Process>>,
     /// The nodes die with the namespaces that it holds.
-    _seat: Seat,
+    _seat: LabHandle,
 }
 
 /// A placeholder address that identifies a node. No packet is ever sent to it.
@@ -48,7 +48,7 @@ impl Cluster {
     /// # Errors
     /// When one does not start.
     pub(super) fn start_stdin_json(
-        seat: Seat,
+        seat: LabHandle,
         plan: &LabSpec<'_>,
         runtime: &tokio::runtime::Handle,
     ) -> Result<Self> {
@@ -107,7 +107,7 @@ impl Cluster {
         let parts = Parts {
             deployment: Box::new(nodes),
             backend: Box::new(backend),
-            backend_kind: nemesis::cluster_file::BackendKind::Lab,
+            backend_kind: nemesis::control::cluster_file::BackendKind::Lab,
             members,
             stops,
             seed: plan.start.seed,

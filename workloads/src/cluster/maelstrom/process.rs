@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use nemesis::node::EndStatus;
+use nemesis::fault::node::EndStatus;
 use nemesis::{BackendError, NodeId, NodeState, ProcessTree};
 use parking_lot::{Condvar, Mutex};
 
@@ -108,7 +108,7 @@ impl Process {
     }
 
     fn spawn(&self) -> std::io::Result<Child> {
-        nemesis::internal::mark_restart(&self.start.log);
+        nemesis::os::node_log::mark_restart(&self.start.log);
         let log = OpenOptions::new()
             .create(true)
             .append(true)

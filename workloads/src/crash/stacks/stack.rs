@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use nemesis::internal::symbols::{base_name, is_standard};
+use nemesis::symbols::{base_name, is_standard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use nemesis::internal::symbols::{self, Symbols};
+use nemesis::symbols::{self, Symbols};
 
 use super::stack::Frame;
 use super::unwind::function_at;

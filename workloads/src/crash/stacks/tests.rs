@@ -4,10 +4,11 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use nemesis::NodeId;
-use nemesis::lab::NodeSpec;
+use nemesis::backend::lab::NodeSpec;
 
 use super::stack::Frame;
 use super::*;
+use nemesis::backend::lab::Launch;
 
 /// The counterparts of the last call of `first`.
 fn counterparts(first: &str, second: &str) -> Vec<usize> {
@@ -95,18 +96,11 @@ fn stack_of(file: &str, source: &str, build: &str, run: &str) -> String {
             .expect("sh")
             .success()
     );
-    let mut node = NodeSpec {
-        id: NodeId::numbered(1),
-        program: "sh".into(),
-        args: vec!["-c".into(), run.into()],
-        env: Vec::new(),
-        dir: dir.into(),
-        data: dir.into(),
-        log: dir.into(),
-        forward: Vec::new(),
-    };
+    let program = Launch::new("sh".into(), vec!["-c".into(), run.into()], Vec::new());
+    let mut node = NodeSpec::new(NodeId::numbered(1), dir.into(), program);
     let tracer = Tracer::new().expect("a tracer");
-    tracer.wrap(&mut node, &mut nemesis::lab::NodeExtras::default());
+    tracer.wrap(&mut node);
+    let node = node.main().clone();
     let mut command = Command::new(node.program);
     command.args(node.args).envs(node.env).current_dir(dir);
     let mut child = command

@@ -15,9 +15,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use jiff::Timestamp;
 use nemesis::NodeId;
-use nemesis::internal::symbols::{is_python, is_runtime, is_tool};
-use nemesis::lab::internal::{CallKind, calling_thread, first_args};
-use nemesis::lab::{NodeExtras, NodeSpec};
+use nemesis::backend::lab::{CallKind, NodeSpec, calling_thread};
+use nemesis::symbols::{is_python, is_runtime, is_tool};
 use nix::errno::Errno;
 use parking_lot::Mutex;
 
@@ -77,25 +76,22 @@ impl Tracer {
     }
 
     /// Prepares a node for being traced.
-    pub(in crate::crash) fn wrap(&self, node: &mut NodeSpec, extras: &mut NodeExtras) {
-        let program = std::mem::replace(&mut node.program, "/bin/sh".into());
-        let words = [
-            "-c".into(),
-            WRAPPER.into(),
-            self.folder.join(node.id.as_str()),
-            program,
-        ];
-        for args in first_args(extras).into_iter().chain([&mut node.args]) {
+    pub(in crate::crash) fn wrap(&self, node: &mut NodeSpec) {
+        let marker = self.folder.join(node.id.as_str());
+        let main = node.main();
+        let program = std::mem::replace(&mut main.program, "/bin/sh".into());
+        let words = ["-c".into(), WRAPPER.into(), marker, program];
+        for args in main.first_args.iter_mut().chain([&mut main.args]) {
             args.splice(..0, words.iter().map(OsString::from));
         }
         let mut variables = std::env::vars_os()
-            .chain(node.env.clone())
+            .chain(main.env.clone())
             .collect::<BTreeMap<_, _>>();
         let (name, mut path) = (OsString::from("PYTHONPATH"), OsString::from(&self.folder));
         if let Some(given) = variables.remove(&name).filter(|it| !it.is_empty()) {
             path.extend([OsString::from(":"), given]);
         }
-        node.env.push((name, path));
+        main.env.push((name, path));
     }
 
     /// Call this in the disk's hook.

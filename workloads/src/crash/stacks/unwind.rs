@@ -12,8 +12,8 @@ use gimli::{
     BaseAddresses, CfaRule, EhFrame, EhFrameHdr, EndianSlice, FrameDescriptionEntry, LittleEndian,
     RegisterRule, UnwindContext, UnwindSection,
 };
-use nemesis::internal::symbols::{self, Elf};
-use nemesis::internal::{Tracee, mapped_code};
+use nemesis::os::ptrace::{Tracee, mapped_code};
+use nemesis::symbols::{self, Elf};
 use nix::errno::Errno;
 use parking_lot::Mutex;
 

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use nemesis::lab::internal::{Fate, split_tcp};
+use nemesis::backend::lab::{Fate, split_tcp};
 
 use crate::record::traffic::Packet;
 

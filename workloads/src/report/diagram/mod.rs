@@ -11,7 +11,7 @@ mod tests;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use checker::history::Nanos;
-use nemesis::lab::internal::Fate;
+use nemesis::backend::lab::Fate;
 use serde_json::{Value, json};
 
 use super::ReportInput;

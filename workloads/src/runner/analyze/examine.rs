@@ -16,9 +16,9 @@ use super::metadata::RunMetadata;
 use crate::analysis::exercise::{DumpCheck, Exercised};
 use crate::analysis::findings::{CheckedRun, PROVED_PART};
 use crate::analysis::{
-    Conduct, Coverage, Finding, Note, Plan, bypassed_links, diagnose, incidents, missing_commits, shortfalls,
+    Conduct, Coverage, Finding, Note, Plan, bypassed_links, diagnose, incidents, keep_stored_recovery,
+    missing_commits, refused_keys_note, rule, sessions, shortfalls,
 };
-use crate::analysis::{keep_stored_recovery, refused_keys_note, rule, sessions};
 use crate::exercise::Script;
 use crate::finding::Signature;
 use crate::report::{self, Details, LogExcerpt, OnsetDetails};
@@ -179,7 +179,7 @@ impl Checking<'_> {
             metadata.again = simulation.again;
             metadata.notes.extend(simulation.notes);
         }
-        details.assessment = Some(assessment.clone());
+        details.assessment = assessment.clone();
         Ok(Examined {
             scripts: exercised
                 .iter()

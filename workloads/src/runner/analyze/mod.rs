@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use checker::ModelName;
 use checker::history::History;
-use nemesis::out::one_line;
+use nemesis::os::out::one_line;
 
 use super::signals::Signals;
 use crate::record::disks::DiskRecord;
@@ -99,12 +99,6 @@ fn print(brief: &Brief, examined: &Examined) {
     }
 }
 
-/// Jepsen's last line, which scripts look for.
-#[must_use]
-pub fn last_line(code: u8) -> &'static str {
-    Grade::of_exit_code(code).last_line()
-}
-
 /// The last line to print for the run in `dir`. A run exits with 0 both if it found nothing and if it found only known
 /// bugs, so for that exit code the stored results are read to tell the two cases apart.
 pub(crate) fn closing_line(code: u8, dir: &Path) -> &'static str {
@@ -122,16 +116,8 @@ pub(crate) fn closing_line(code: u8, dir: &Path) -> &'static str {
         .last_line()
 }
 
-/// Checks a recorded run again, given its directory or its `history.jsonl`.
-///
-/// # Errors
-/// When there is no history there, it cannot be read, or the files cannot be written.
-pub fn analyze(path: &Path, check_limit: Duration) -> Result<u8> {
-    analyze_with(path, check_limit, false)
-}
-
-/// Like [`analyze`]. With `runs_program`, a user's own workload is checked by the program in the run's folder.
-pub(crate) fn analyze_with(path: &Path, check_limit: Duration, runs_program: bool) -> Result<u8> {
+/// Checks a recorded run again, given its directory or its `history.jsonl`. With `runs_program`, a user's own workload is checked by the program in the run's folder.
+pub(crate) fn analyze(path: &Path, check_limit: Duration, runs_program: bool) -> Result<u8> {
     let dir = if path.is_dir() {
         path
     } else {

@@ -109,17 +109,8 @@ fn write(
 ) -> Result<()> {
     let results = json::to_vec(results).context("results.json")?;
     write_whole(&dir.join("results.json"), &results)?;
-    write_whole(
-        &dir.join("report.html"),
-        report::html_with(input, details).as_bytes(),
-    )?;
+    write_whole(&dir.join("report.html"), report::html(input, details).as_bytes())?;
     write_whole(&dir.join("over-time.svg"), report::plot(input).as_bytes())?;
-    write_whole(
-        &dir.join("junit.xml"),
-        report::junit_with(input, brief).as_bytes(),
-    )?;
-    write_whole(
-        &dir.join("summary.md"),
-        report::summary_with(input, brief).as_bytes(),
-    )
+    write_whole(&dir.join("junit.xml"), report::junit(input, brief).as_bytes())?;
+    write_whole(&dir.join("summary.md"), report::summary(input, brief).as_bytes())
 }

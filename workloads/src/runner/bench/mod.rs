@@ -26,12 +26,10 @@ use hdrhistogram::Histogram;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use super::Pulse;
-use super::file_limit;
-use super::online;
 use super::progress::{Live, Tally};
 use super::signals::Signals;
 use super::workers::{Workers, client_threads};
+use super::{Pulse, file_limit, online};
 use crate::client::Client;
 use crate::cluster::binary::Binary;
 use crate::cluster::{self, Cluster, LabSpec, StartPlan};
@@ -39,7 +37,7 @@ use crate::config::{duration, positive};
 use crate::generator::{Pace, Paced, TimeLimit};
 use crate::record::folder::RunDir;
 use crate::record::recorder::Recorder;
-use crate::system::{System, SystemSpec};
+use crate::system::System;
 use crate::workload::{AnyWorkload, Load, LoadOptions, Workload};
 use processors::Usage;
 use stand_in::{Seen, StandIns};
@@ -72,8 +70,8 @@ pub struct BenchArgs {
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "TIME")]
     pub time_limit: Duration,
     /// The lab's network: switch (in user space), iptables (a kernel bridge) or auto
-    #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
-    pub net: nemesis::lab::Net,
+    #[arg(long, default_value_t = nemesis::backend::lab::Net::Auto, value_name = "NET")]
+    pub net: nemesis::backend::lab::Net,
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
@@ -85,7 +83,7 @@ pub struct BenchArgs {
 /// When the cluster cannot be started, or the harness fails.
 pub fn run(args: &BenchArgs) -> Result<u8> {
     let owner = std::process::id();
-    let system = SystemSpec::find("kvnode")?;
+    let system = System::find("kvnode")?;
     let binary = Binary::of(&system, None)?;
     let seat = cluster::enter()?;
     // The mock nodes' ends of the connections are in this process too.
@@ -133,7 +131,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
 
 struct Bench<'a> {
     args: &'a BenchArgs,
-    system: SystemSpec,
+    system: System,
     signals: Signals,
     runtime: Runtime,
 }

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use nemesis::backend::kubernetes::DELETE_POD;
-use nemesis::internal::Applied;
-use nemesis::internal::PendingAction;
-use nemesis::{FaultKind, FaultSpec, NodeId, Target};
+use nemesis::{Applied, FaultKind, FaultSpec, NodeId, PendingAction, Target};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{Before, Driver, LEADERLESS, Turn, Waiting};

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use nemesis::backend::latch::Caught;
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
-use nemesis::internal::{ArmedHold, Caught, traced_functions};
-use nemesis::{FaultId, FaultKind, FaultSpec, Target};
+use nemesis::{ArmedHold, FaultId, FaultKind, FaultSpec, Target};
 use tokio::task::spawn_blocking;
 
 use super::Driver;
@@ -30,7 +30,7 @@ const ATTEMPTS: u32 = 3;
 
 /// How a try ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+enum HoldResult {
     Held,
     /// The situation happened, but no node reached the hold's point.
     NotReached,
@@ -64,7 +64,7 @@ impl Driver<'_> {
             };
             let (since, is_control) = (self.now(), step.point == HoldPoint::Nothing);
             let (outcome, executed) = self.try_hold(&mut storm, hold, &due, ready).await;
-            if let Some(functions) = functions.as_mut().filter(|_| outcome != Outcome::NoSituation) {
+            if let Some(functions) = functions.as_mut().filter(|_| outcome != HoldResult::NoSituation) {
                 functions.record(&executed);
             }
             // Do not count this try's audits as waiting time. They are part of the hold's step, so the load need not be
@@ -78,16 +78,16 @@ impl Driver<'_> {
                 self.now()
             };
             self.add_step(since, &executed.fault(), whole_millis(end - since));
-            held += u32::from(outcome == Outcome::Held || is_control && outcome == Outcome::NotReached);
+            held += u32::from(outcome == HoldResult::Held || is_control && outcome == HoldResult::NotReached);
             // While a sweep has time left, a point that no node reaches does not count as a miss. The sweep just moves
             // on to the next point.
             let has_time = step.is_sweep() && self.now() < storm.end;
             misses = match outcome {
-                Outcome::Held => 0,
-                Outcome::NotReached if has_time => 0,
+                HoldResult::Held => 0,
+                HoldResult::NotReached if has_time => 0,
                 _ => misses + 1,
             };
-            let is_over = held > 0 || step.is_sweep() && outcome == Outcome::NoSituation;
+            let is_over = held > 0 || step.is_sweep() && outcome == HoldResult::NoSituation;
             if is_over && !has_time || !self.await_writes(self.now().saturating_sub(SETTLE)).await {
                 break;
             }
@@ -123,7 +123,7 @@ impl Driver<'_> {
             return Ok(None);
         }
         let nemesis = self.run.nemesis.clone();
-        let all = spawn_blocking(move || traced_functions(&nemesis.lock())).await;
+        let all = spawn_blocking(move || nemesis.lock().traced_functions()).await;
         let all = all.expect("the nemesis does not panic")?;
         let mut names = all.into_iter().map(|(function, _)| function.name);
         if let HoldPoint::Function { name } = &step.point {
@@ -158,7 +158,7 @@ impl Driver<'_> {
         mut hold: Hold,
         due: &[String],
         ready: &impl Fn() -> F,
-    ) -> (Outcome, Hold) {
+    ) -> (HoldResult, Hold) {
         (self.number, storm.misses) = (self.number + 1, 0);
         self.set_storm(true, true);
         let (node, watched) = self.choose_nodes(storm, &mut hold).await;
@@ -190,11 +190,11 @@ impl Driver<'_> {
         let nodes = &self.pacing.cluster.nodes;
         let held = caught().and_then(|caught| nodes.iter().position(|it| *it == caught.node));
         let outcome = match held {
-            Some(_) => Outcome::Held,
+            Some(_) => HoldResult::Held,
             None if self.has_happened(storm, &situation) || hold.during == During::Load => {
-                Outcome::NotReached
+                HoldResult::NotReached
             }
-            None => Outcome::NoSituation,
+            None => HoldResult::NoSituation,
         };
         if let Some(Caught {
             node, to: Some(to), ..
@@ -210,10 +210,10 @@ impl Driver<'_> {
             let name = function.name.clone();
             hold.point = HoldPoint::Function { name };
         }
-        if outcome == Outcome::NotReached {
+        if outcome == HoldResult::NotReached {
             self.points
                 .add(&hold.during, calls.map(|calls| calls()).unwrap_or_default());
-        } else if outcome == Outcome::NoSituation && hold.during == During::Snapshot {
+        } else if outcome == HoldResult::NoSituation && hold.during == During::Snapshot {
             self.missed_writes = self
                 .missed_writes
                 .saturating_add(self.missed_writes.max(WRITES) * 2);
@@ -233,7 +233,7 @@ impl Driver<'_> {
             hold.with.retain(|_| hold.during != During::Load);
         }
         self.finish_situation(storm, situation, held.is_some()).await;
-        if outcome != Outcome::NoSituation {
+        if outcome != HoldResult::NoSituation {
             self.expose(storm, &hold, node, ready).await;
         }
         (outcome, hold)

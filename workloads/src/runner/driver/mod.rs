@@ -14,11 +14,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use nemesis::fault::grudge::ShapeError;
 use nemesis::fault::{Event, Trigger};
-use nemesis::grudge::ShapeError;
-use nemesis::internal::Applied;
 use nemesis::plan::FaultStep;
-use nemesis::{FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
+use nemesis::{Applied, FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -771,7 +770,7 @@ impl<'a> Driver<'a> {
     ) -> Option<(Applied, Before)> {
         let applied = self
             .attempt(fault, number, deadline, |nemesis, fault| {
-                nemesis::internal::inject(nemesis, fault)
+                nemesis.inject(fault, None)
             })
             .await?;
         self.note_overlap(&applied.0);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use checker::history::Nanos;
 use nemesis::FaultKind;
-use nemesis::internal::faults_if_calm;
 
 use super::{Driver, TICK};
 use crate::analysis::{NEEDS_REPAIR, Note};
@@ -41,7 +40,7 @@ impl Driver<'_> {
 
     /// Whether a fault is active, including one that a user has injected or that lasts until the final heal.
     pub(in crate::runner) fn has_active_fault(&self) -> bool {
-        (self.run.nemesis.try_lock_for(TICK)).is_some_and(|nemesis| faults_if_calm(&nemesis).is_none())
+        (self.run.nemesis.try_lock_for(TICK)).is_some_and(|nemesis| nemesis.faults_if_calm().is_none())
     }
 
     /// Measures the widths halfway to the first fault of a given plan, which is not delayed for this.

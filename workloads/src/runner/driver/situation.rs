@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use nemesis::fault::{During, Event, StormPart, Trigger};
-use nemesis::internal::Applied;
-use nemesis::{Direction, FaultKind, Shape, Target};
+use nemesis::{Applied, Direction, FaultKind, Shape, Target};
 
 use super::Driver;
 use super::actions::Action;
 use super::storm::Storm;
 use crate::config::hold::Hold;
 use crate::runner::events::Watcher;
-use crate::system::SystemSpec;
+use crate::system::System;
 
 /// A guess at what a node logs while it receives a snapshot, but not while it takes its own.
 const TRANSFER: &str =
@@ -43,7 +42,7 @@ enum Sign {
 
 /// The pattern of the log line that shows a snapshot transfer. The guess is used only if the system file names no line,
 /// because it can match an unrelated one. A hold would then stop waiting before the snapshot has arrived.
-fn transfer_pattern(system: &SystemSpec) -> String {
+fn transfer_pattern(system: &System) -> String {
     (system.snapshot_log.as_deref()).map_or(TRANSFER.to_owned(), regex_lite::escape)
 }
 
@@ -213,7 +212,7 @@ mod tests {
 
     #[test]
     fn only_the_line_of_the_system_file_shows_a_transfer() {
-        let etcd = SystemSpec::find("etcd").expect("built in");
+        let etcd = System::find("etcd").expect("built in");
         let pattern = regex_lite::Regex::new(&transfer_pattern(&etcd)).expect("a valid pattern");
         assert!(pattern.is_match("7a22 [commit: 452] restored snapshot [index: 452, term: 4]"));
         assert!(!pattern.is_match("read indexes queueing up and waiting to be in sync with leader"));

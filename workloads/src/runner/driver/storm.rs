@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use nemesis::backend::lab::Catcher;
 use nemesis::fault::{HoldPoint, MembershipChange, StormPart};
-use nemesis::internal::{ArmedHold, define_handover};
-use nemesis::lab::internal::{Catcher, hold_cut_packets, trap_calls};
-use nemesis::{FaultId, FaultKind, FaultSpec, Span, Target};
+use nemesis::{ArmedHold, FaultId, FaultKind, FaultSpec, Span, Target};
 use parking_lot::Mutex;
 
 use super::Driver;
@@ -178,7 +177,7 @@ impl Driver<'_> {
         let traffic = || Traffic::new(clients, config.concurrency, config.system.sends_on());
         *self.run.observer.storm.lock() = routes_requests.then(traffic);
         if let Some(lab) = self.run.cluster.lab() {
-            hold_cut_packets(&lab, holds_packets);
+            lab.hold_cut_packets(holds_packets);
         }
     }
 
@@ -293,7 +292,7 @@ impl Driver<'_> {
                 self.end_action(storm.handover.take(), Some("the storm")).await;
                 let system = &self.run.config.system;
                 if !system.deployment.faults.contains_key(STEP_DOWN) {
-                    define_handover(&mut self.run.nemesis.lock(), STEP_DOWN);
+                    self.run.nemesis.lock().define_handover(STEP_DOWN);
                 }
                 storm.handover = self.begin_action(STEP_DOWN, node).await;
                 None
@@ -445,11 +444,10 @@ impl Driver<'_> {
         let trap = |&node: &usize| {
             let saves = storm.saves.clone();
             let catches: Catcher = Box::new(move |step| saves.lock().catches(node, step));
-            trap_calls(
-                &self.run.cluster.lab()?,
-                &self.pacing.cluster.nodes[node],
-                catches,
-            )
+            self.run
+                .cluster
+                .lab()?
+                .trap_calls(&self.pacing.cluster.nodes[node], catches)
         };
         storm.saves.lock().is_serving = false;
         let traps = Vec::from_iter(round.majority.iter().filter_map(trap));

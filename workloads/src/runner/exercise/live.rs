@@ -187,8 +187,7 @@ impl Testbed for LiveTestbed<'_> {
         }
         Note::Begin {}.record(recorder, fault.kind.name());
         let (shared, wanted) = (self.cluster.nemesis.clone(), fault.clone());
-        let inject =
-            move || nemesis::internal::inject(&mut shared.lock(), &wanted).map_err(|it| it.to_string());
+        let inject = move || shared.lock().inject(&wanted, None).map_err(|it| it.to_string());
         let applied = match spawn_blocking(inject).await? {
             Ok(applied) => applied,
             Err(why) => {

@@ -27,7 +27,7 @@ use crate::exercise::Script;
 use crate::record::folder::write_whole;
 use live::LiveTestbed;
 use options::Options;
-use round::Session;
+use round::Exerciser;
 use testbed::Testbed;
 
 impl Run<'_> {
@@ -37,7 +37,7 @@ impl Run<'_> {
         let testbed = LiveTestbed::new(self, workers, recording)?;
         let (exerciser, members) = (testbed.exerciser.clone(), self.cluster.serving());
         let nodes = members.iter().map(|it| it.id.to_string()).collect();
-        let mut session = Session::new(testbed, Options::new(config, &exerciser.table, nodes));
+        let mut session = Exerciser::new(testbed, Options::new(config, &exerciser.table, nodes));
         let script = config.script.as_deref().map(Script::read).transpose()?;
         let mut sequences = exerciser.sequences(&members[0], config.seed).await?;
         let mut stop = recording.stop.subscribe();
@@ -54,7 +54,7 @@ impl Run<'_> {
             _ = stop.wait_for(|it| *it) => Ok(()),
             _ = signals.first() => Ok(()),
         };
-        let Session {
+        let Exerciser {
             mut testbed, doubts, ..
         } = session;
         testbed.notice_exits().await?;

@@ -64,7 +64,7 @@ impl Options {
             unpromised: all.filter(|it| !promises_recovery(system, it)).cloned().collect(),
             faults,
             restart,
-            upgrades: system.deployment.upgrades.len(),
+            upgrades: system.node.upgrades.len(),
             known,
             is_script: config.script.is_some(),
             time_limit: config.time_limit,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use checker::history::Outcome;
 
-use super::round::Session;
+use super::round::Exerciser;
 use super::testbed::Testbed;
 use crate::config::rebuilds;
 use crate::exercise::{Failing, Mark, Owner, Request, Response, Scope, Stuck, Suspect, WITNESSES};
@@ -14,7 +14,7 @@ use crate::exercise::{Failing, Mark, Owner, Request, Response, Scope, Stuck, Sus
 /// request's different witnesses in turn.
 const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(5));
 
-impl<T: Testbed> Session<T> {
+impl<T: Testbed> Exerciser<T> {
     /// Sends probes until each unconfirmed request of `scope` has been accepted again. Reports the requests that are
     /// still refused at the recovery limit.
     pub(super) async fn confirm_requests(&mut self, scope: Scope) -> Result<()> {

@@ -21,7 +21,7 @@ const CHANGING: Duration = Duration::from_secs(3);
 /// The recovery limit is raised to at least this multiple of the slowest recovery so far.
 const RECOVERY_FACTOR: u32 = 5;
 
-pub(super) struct Session<T> {
+pub(super) struct Exerciser<T> {
     pub(super) testbed: T,
     pub(super) options: Options,
     pub(super) ledger: Ledger,
@@ -57,7 +57,7 @@ pub(super) fn control(faults: Vec<FaultSpec>) -> Round {
     .into_round(Purpose::Control)
 }
 
-impl<T: Testbed> Session<T> {
+impl<T: Testbed> Exerciser<T> {
     pub(super) fn new(testbed: T, options: Options) -> Self {
         Self {
             testbed,

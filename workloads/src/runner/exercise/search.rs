@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::options::{is_upgrade, stop_all};
-use super::round::{Session, control};
+use super::round::{Exerciser, control};
 use super::testbed::Testbed;
 use crate::exercise::{IDLE, LARGEST_DUMP, Request, Round, Script, Sequences};
 
 /// The maximum number of sequences in the final round, which has no faults.
 const CLOSING: usize = 10;
 
-impl<T: Testbed> Session<T> {
+impl<T: Testbed> Exerciser<T> {
     pub(super) async fn follow(&mut self, script: Script) -> Result<()> {
         self.play(&control(Vec::new()), Duration::ZERO).await?;
         self.marker = script.marker;

@@ -9,7 +9,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::options::Options;
-use super::round::Session;
+use super::round::Exerciser;
 use super::simulated::{Bug, Quirks, Simulated, TEMPLATES};
 use crate::analysis::exercise::Exercised;
 use crate::exercise::{Parser, Sequences, ValueSets};
@@ -68,7 +68,7 @@ fn run_with(store: Simulated, options: Options, templates: &[&str], seed: u64) -
             .map(|it| Parser::new(ValueSets::new()).parse(it).expect(it)),
     );
     let mut sequences = Sequences::new(Vec::new(), &patterns, &[], seed).expect("there are requests");
-    let mut session = Session::new(store, options);
+    let mut session = Exerciser::new(store, options);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .expect("a runtime");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::options::is_upgrade;
-use super::round::{Session, control};
+use super::round::{Exerciser, control};
 use super::testbed::Testbed;
 use crate::exercise::{Case, Difference, IDLE, Purpose, Round, Shrinker};
 use crate::finding::Finding;
@@ -38,7 +38,7 @@ impl Progress {
     }
 }
 
-impl<T: Testbed> Session<T> {
+impl<T: Testbed> Exerciser<T> {
     pub(super) async fn shrink(&mut self) -> Result<()> {
         let has_known = !self.options.known.is_empty();
         let deadline = self.testbed.now() + if has_known { SHRINKING_KNOWN } else { SHRINKING };

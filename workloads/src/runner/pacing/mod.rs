@@ -13,9 +13,8 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nemesis::effect::Effect;
-use nemesis::internal::Applied;
-use nemesis::{FaultId, FaultKind, FaultSpec, NodeId, Target};
+use nemesis::fault::effect::Effect;
+use nemesis::{Applied, FaultId, FaultKind, FaultSpec, NodeId, Target};
 
 use super::held_fsync::{Hold, bystanders};
 use super::observer::Observer;

@@ -13,9 +13,8 @@ fn ms(millis: u64) -> Duration {
 }
 
 fn settings(flags: &str) -> Settings {
-    let line = format!("workloads --nodes 3 --seed 1 {flags}");
-    let (cli, options) = crate::cli::parse(line.split_whitespace()).expect("valid flags");
-    Settings::new(&cli.run, &options).expect("consistent")
+    let line = format!("--nodes 3 --seed 1 {flags}");
+    Settings::typed(&line).expect("consistent")
 }
 
 /// The policy for three nodes, of which the first is the leader.
@@ -73,7 +72,7 @@ impl<'a> Simulation<'a> {
         let (fault, nodes) = (turn.fault.clone(), &self.pacing.cluster.nodes);
         let mut random = rand::rngs::ChaCha12Rng::seed_from_u64(1);
         let (effect, description) =
-            Effect::of(&(&fault).into(), nodes, nodes.first(), &mut random).expect("it fits");
+            Effect::resolve(&fault.kind, nodes, nodes.first(), &mut random).expect("it fits");
         let applied = Applied {
             id: FaultId(1),
             fault,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use nemesis::backend::lab::CallStep;
 use nemesis::fault::FileCall;
-use nemesis::lab::internal::CallStep;
 
 use crate::finding::file_pattern;
 

@@ -1,7 +1,7 @@
 //! Validation of roles, shell commands, a file's own faults, and pointers to headers.
 
 use nemesis::Target;
-use nemesis::plan::{LATER_FAULT_NAMES, Preset, faults_named};
+use nemesis::plan::{OVERRIDABLE_FAULT_NAMES, Preset, specs_named};
 use regex_lite::Regex;
 
 use super::{MEMBER_PLACEHOLDERS, check_operation, known, startup};
@@ -18,8 +18,9 @@ use crate::system::{DriverKind, MemberCall, MemberRequest, Operation, System};
 const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
 
 /// The names of the placeholders that the file defines through its roles and its additional named ports.
-pub(super) fn placeholders(deployment: &Deployment) -> Vec<String> {
-    let ports = ["", "first.", "advertise."].map(|prefix| startup::placeholders(&deployment.startup, prefix));
+pub(super) fn placeholders(system: &System) -> Vec<String> {
+    let deployment = &system.deployment;
+    let ports = ["", "first.", "advertise."].map(|prefix| startup::placeholders(&system.node, prefix));
     [deployment.role_placeholders(), ports.concat()].concat()
 }
 
@@ -41,10 +42,10 @@ pub(super) fn check(
         }
         Ok(())
     };
-    for template in deployment.before_start.iter().chain(&deployment.after_start) {
+    for template in system.node.before_start.iter().chain(&system.node.after_start) {
         on_a_node("node", template, &[])?;
     }
-    if deployment.user.is_some() && system.driver == DriverKind::StdinJson {
+    if system.node.user.is_some() && system.driver == DriverKind::StdinJson {
         return Err(Problem::new(
             "node",
             "user",
@@ -52,7 +53,7 @@ pub(super) fn check(
         ));
     }
     let ports = ["", "advertise."]
-        .map(|prefix| startup::placeholders(&deployment.startup, prefix))
+        .map(|prefix| startup::placeholders(&system.node, prefix))
         .concat();
     let ports: Vec<&str> = ports.iter().map(String::as_str).collect();
     if let Some(member) = &system.node.member {
@@ -88,12 +89,12 @@ pub(super) fn check(
             MemberRequest::Shell(script) => known(&call.section(), script, &[&allowed])?,
         }
     }
-    let mut changed = deployment.rejoin.iter().flat_map(|rejoin| rejoin.params.keys());
+    let mut changed = system.node.rejoin.iter().flat_map(|rejoin| rejoin.params.keys());
     if let Some(name) = changed.find(|name| !params.contains(&name.as_str())) {
         let message = format!("`{name}` of `rejoin` needs its value for the first start: add it to [params]");
         return Err(Problem::new("node", "rejoin", message));
     }
-    check_upgrades(system, deployment, params)?;
+    check_upgrades(system, params)?;
     check_headers(system)
 }
 
@@ -136,7 +137,7 @@ fn check_role(system: &System, section: &str, name: &str, role: &Role) -> Result
             "port",
             "`port` must be the port on which the role's process listens",
         )
-    } else if role.clients && role.port.is_some_and(|port| port != system.node.port) {
+    } else if role.clients && role.port.is_some_and(|port| port != system.node.first_port()) {
         refuse(
             "port",
             "clients connect to `port` of [node]: make the two ports equal, or remove this one",
@@ -169,7 +170,7 @@ fn check_role(system: &System, section: &str, name: &str, role: &Role) -> Result
 
 fn is_built_in(name: &str) -> bool {
     name == "none"
-        || faults_named(name).is_some() && !LATER_FAULT_NAMES.contains(&name)
+        || specs_named(name).is_some() && !OVERRIDABLE_FAULT_NAMES.contains(&name)
         || Preset::named(name).is_some()
 }
 
@@ -237,20 +238,18 @@ fn check_request(
 }
 
 /// An upgrade changes `{program}`, so a node that does not use it would only seem to be upgraded.
-fn check_upgrades(system: &System, deployment: &Deployment, params: &[&str]) -> Result<(), Problem> {
-    let of_roles = deployment
-        .roles
-        .values()
-        .flat_map(|role| role.command.iter().chain(role.env.values()));
+fn check_upgrades(system: &System, params: &[&str]) -> Result<(), Problem> {
+    let of_roles =
+        (system.deployment.roles.values()).flat_map(|role| role.command.iter().chain(role.env.values()));
     let mut templates = (system.node.command.iter().chain(system.node.env.values())).chain(of_roles);
-    let message = if deployment.upgrades.is_empty() {
+    let message = if system.node.upgrades.is_empty() {
         return Ok(());
     } else if system.driver == DriverKind::StdinJson {
         "stdin-json nodes cannot be upgraded"
     } else if !templates.any(|template| template.names("program")) {
         "`upgrades` are later values of {program}: use {program} in `command`"
     } else {
-        return (deployment.upgrades.iter())
+        return (system.node.upgrades.iter())
             .try_for_each(|program| known("node", program, &[&["here"], params]));
     };
     Err(Problem::new("node", "upgrades", message))
@@ -274,7 +273,7 @@ fn check_headers(system: &System) -> Result<(), Problem> {
         let rules = operation.steps.iter().flat_map(|step| &step.rules);
         let native = rules
             .flat_map(Rule::pointers)
-            .filter(|_| !system.driver.speaks_http());
+            .filter(|_| system.driver.is_native());
         let in_parts = operation.parts.iter().map(|parts| &parts.value);
         if in_streams.chain(in_parts).chain(native).any(Pointer::is_header) {
             let message = "`header:` works only in the rules of HTTP requests: use a JSON pointer here";
@@ -289,13 +288,13 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::system::SystemSpec;
+    use crate::system::System;
 
     const BASE: &str =
         "name = \"s\"\n[ready]\npath = \"/\"\n[node]\nprogram = \"p\"\ncommand = [\"p\"]\nport = 1\n";
 
     fn parse(text: &str) -> Result<Deployment, String> {
-        let file = SystemSpec::parse(text, Path::new("s.toml")).map_err(|error| error.to_string())?;
+        let file = System::parse(text, Path::new("s.toml")).map_err(|error| error.to_string())?;
         Ok(file.deployment)
     }
 
@@ -392,7 +391,7 @@ mod tests {
     fn roles_must_fit_the_cluster() {
         let roles = "[role.a]\nnodes = \"1\"\ncommand = [\"a\"]\n[role.b]\nnodes = \"2-3\"\ncommand = [\"b\"]\nclients = true\n";
         let text = BASE.replace("command = [\"p\"]\n", "") + roles;
-        let file = SystemSpec::parse(&text, Path::new("s.toml")).expect("valid");
+        let file = System::parse(&text, Path::new("s.toml")).expect("valid");
         let fit = |nodes| file.deployment.require_fit(&file.node, nodes);
         assert!(fit(1).expect_err("too few").contains("--nodes 2 or more"));
         assert_eq!((fit(2), fit(3)), (Ok(()), Ok(())));
@@ -404,8 +403,8 @@ mod tests {
     #[test]
     fn roles_alone_give_the_program_and_the_port() {
         let text = "name = 's'\nready.path = '/'\nrole.a.command = ['a']\nrole.b = { command = ['b'], clients = true, port = 7 }";
-        let file = SystemSpec::parse(text, Path::new("s.toml")).expect("valid");
-        assert_eq!((file.program(), file.node.port), ("b".into(), 7));
+        let file = System::parse(text, Path::new("s.toml")).expect("valid");
+        assert_eq!((file.program(), file.node.first_port()), ("b".into(), 7));
         let undefined = parse(&text.replace("['a']", "['{program}']"));
         assert!(undefined.expect_err("refused").contains("not defined"));
     }

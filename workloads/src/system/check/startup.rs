@@ -2,15 +2,15 @@
 
 use super::{NODE_PLACEHOLDERS, known};
 use crate::system::problem::Problem;
-use crate::system::startup::{ARGS, Startup};
-use crate::system::{Deployment, DriverKind, System, Template};
+use crate::system::startup::ARGS;
+use crate::system::{Deployment, DriverKind, Node, System, Template};
 
 /// The list placeholders, which expand to separate arguments for each member.
 pub(super) const LISTS: &[&str] = &["members...", "peers..."];
 
 /// The placeholder names for a node's additional ports: `port.NAME` for each, preceded by `prefix`.
-pub(super) fn placeholders(startup: &Startup, prefix: &str) -> Vec<String> {
-    (startup.ports.keys().map(|name| format!("{prefix}port.{name}"))).collect()
+pub(super) fn placeholders(node: &Node, prefix: &str) -> Vec<String> {
+    (node.ports.keys().map(|name| format!("{prefix}port.{name}"))).collect()
 }
 
 /// Checks a template that is filled in for a node. `more` lists the placeholders allowed besides the built-in ones.
@@ -51,29 +51,29 @@ pub(super) fn check_template(
     Ok(())
 }
 
-/// Checks the keys that [`Startup`] holds. `names` are the placeholders that the file defines.
+/// Checks the keys that make nodes differ. `names` are the placeholders that the file defines.
 pub(super) fn check(system: &System, deployment: &Deployment, names: &[&str]) -> Result<(), Problem> {
-    let (node, startup) = (&system.node, &deployment.startup);
+    let node = &system.node;
     let refuse = |needle: &str, message: &str| Err(Problem::new("node", needle, message));
-    if system.driver == DriverKind::StdinJson && !startup.is_plain() {
+    if system.driver == DriverKind::StdinJson && !node.is_plain() {
         return refuse(
             "",
             "a stdin-json node has no `localhost`, `ports`, `args`, `run_in_data` or `start_in_turn`",
         );
     }
-    if startup.functions.as_ref().is_some_and(|it| it.trim().is_empty()) {
+    if node.functions.as_ref().is_some_and(|it| it.trim().is_empty()) {
         return refuse(
             "functions",
             "`functions` is empty: give a package, a crate or a namespace. `workloads doctor` suggests some once you remove it",
         );
     }
-    if node.command.is_empty() && startup.args.templates().next().is_some() {
+    if node.command.is_empty() && node.args.templates().next().is_some() {
         return refuse(
             "args",
             "`args` are added to `command`, which [node] does not have",
         );
     }
-    if startup.port.is_some()
+    if node.has_own_ports()
         && deployment
             .roles
             .values()
@@ -84,11 +84,11 @@ pub(super) fn check(system: &System, deployment: &Deployment, names: &[&str]) ->
             "clients connect to this `port`, which differs by node: remove that of the role with `clients`",
         );
     }
-    (startup.args.templates()).try_for_each(|word| check_template(system, "node", word, &[names, LISTS]))?;
-    let mut texts = (node.command.iter().chain(startup.args.templates()))
+    (node.args.templates()).try_for_each(|word| check_template(system, "node", word, &[names, LISTS]))?;
+    let mut texts = (node.command.iter().chain(node.args.templates()))
         .chain(node.env.values())
         .chain(&node.member);
-    if startup.localhost && texts.any(|text| text.contains("[::1]")) {
+    if node.localhost && texts.any(|text| text.contains("[::1]")) {
         return refuse(
             "[::1]",
             "the lab cannot route ::1 between nodes: write 127.0.0.1 or localhost",
@@ -101,11 +101,11 @@ pub(super) fn check(system: &System, deployment: &Deployment, names: &[&str]) ->
 mod tests {
     use std::path::Path;
 
-    use crate::system::SystemSpec;
+    use crate::system::System;
 
-    fn parse(node: &str) -> Result<SystemSpec, String> {
+    fn parse(node: &str) -> Result<System, String> {
         let text = format!("name = 's'\nready.path = '/'\n[node]\n{node}\n");
-        SystemSpec::parse(&text, Path::new("s.toml")).map_err(|error| error.to_string())
+        System::parse(&text, Path::new("s.toml")).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -1,22 +1,20 @@
-//! Deserialization of a system file: everything in it becomes one [`SystemSpec`].
+//! Deserialization of a system file: everything in it becomes one [`System`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use nemesis::Span;
-use nemesis::disk::Rules;
-use nemesis::disk::internal::AtomicWrite;
+use nemesis::disk::{AtomicWrite, Rules};
 use serde::{Deserialize, Serialize};
 
-use super::SystemSpec;
 use crate::finding::KnownBug;
 use crate::system::custom_fault::CustomFault;
 use crate::system::deployment::Deployment;
 use crate::system::exercise::ExerciseTable;
 use crate::system::external::ExternalFaults;
-use crate::system::grpc::{self, Protos};
+use crate::system::grpc::Protos;
 use crate::system::membership::{MemberCall, MemberRequest};
-use crate::system::node::RawNode;
+use crate::system::node::Node;
 use crate::system::problem::Problem;
 use crate::system::program::ClientProgram;
 use crate::system::role::Role;
@@ -115,47 +113,15 @@ pub(crate) enum ScanPromise {
     PerKey,
 }
 
-/// The values of `driver`: those of [`DriverKind`], which is frozen by the public API, and later ones.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Driver {
-    #[default]
-    Http,
-    Https,
-    Redis,
-    Postgres,
-    Zookeeper,
-    Nats,
-    StdinJson,
-    Program,
-    Grpc,
-    Grpcs,
-    Embedded,
-}
-
-impl From<Driver> for DriverKind {
-    fn from(driver: Driver) -> Self {
-        match driver {
-            Driver::Http | Driver::Program | Driver::Grpc | Driver::Embedded => Self::Http,
-            Driver::Https | Driver::Grpcs => Self::Https,
-            Driver::Redis => Self::Redis,
-            Driver::Postgres => Self::Postgres,
-            Driver::Zookeeper => Self::Zookeeper,
-            Driver::Nats => Self::Nats,
-            Driver::StdinJson => Self::StdinJson,
-        }
-    }
-}
-
 /// The fields are documented at [`System`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::system) struct RawSystem {
+pub(super) struct RawSystem {
     name: String,
     #[serde(default)]
     about: String,
     #[serde(default)]
-    driver: Driver,
+    driver: DriverKind,
     client: Option<ClientProgram>,
     grpc: Option<Protos>,
     #[serde(default)]
@@ -188,8 +154,8 @@ pub(in crate::system) struct RawSystem {
     vary: Vary,
     #[serde(default)]
     clients: Clients,
-    #[serde(default = "RawNode::absent")]
-    node: RawNode,
+    #[serde(default = "Node::absent")]
+    node: Node,
     #[serde(default)]
     external: ExternalFaults,
     #[serde(default)]
@@ -203,7 +169,7 @@ pub(in crate::system) struct RawSystem {
     ready: Option<Ready>,
     setup: Option<Operation>,
     #[serde(default, deserialize_with = "requests::read")]
-    requests: nemesis::requests::Requests,
+    requests: nemesis::backend::admin::Requests,
     leader: Option<LeaderProbe>,
     state: Option<StateProbe>,
     replica: Option<Operation>,
@@ -229,7 +195,7 @@ pub(in crate::system) struct RawSystem {
 /// The fields are documented at [`Variant`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::system) struct RawVariant {
+struct RawVariant {
     #[serde(default)]
     about: String,
     clients: Option<Clients>,
@@ -247,7 +213,7 @@ pub(in crate::system) struct RawVariant {
     operation: BTreeMap<String, Operation>,
 }
 
-impl From<RawSystem> for SystemSpec {
+impl From<RawSystem> for System {
     fn from(mut raw: RawSystem) -> Self {
         raw.node.complete_from(&raw.role);
         if let Some(model) = &raw.consistency {
@@ -259,11 +225,8 @@ impl From<RawSystem> for SystemSpec {
                     .extend(model.map(|it| (CONSISTENCY_MODEL.to_owned(), it)));
             }
         }
-        if matches!(raw.driver, Driver::Grpc | Driver::Grpcs) {
-            raw.ready.iter_mut().for_each(grpc::adopt_ready);
-        }
-        let settings = |variant: &RawVariant| {
-            let defaults = RunDefaults {
+        let variant = |variant: RawVariant| Variant {
+            defaults: RunDefaults {
                 load: raw.load.clone(),
                 consistency: variant.consistency.clone().or_else(|| raw.consistency.clone()),
                 fault_duration: variant.fault_duration.or(raw.fault_duration),
@@ -274,13 +237,16 @@ impl From<RawSystem> for SystemSpec {
                 atomic_write: variant.atomic_write.unwrap_or(raw.atomic_write),
                 spare: None,
                 is_simulated: false,
-            };
-            (defaults, variant.scope.as_ref().unwrap_or(&raw.scope).clone())
+            },
+            scope: variant.scope.unwrap_or_else(|| raw.scope.clone()),
+            about: variant.about,
+            clients: variant.clients,
+            params: variant.params,
+            operation: variant.operation,
         };
-        let variants = raw.variant.iter();
         Self {
-            variant_settings: variants
-                .map(|(name, variant)| (name.clone(), settings(variant)))
+            variant: (raw.variant.into_iter())
+                .map(|(name, it)| (name, variant(it)))
                 .collect(),
             defaults: RunDefaults {
                 load: raw.load,
@@ -299,16 +265,9 @@ impl From<RawSystem> for SystemSpec {
             scope: raw.scope,
             known_bugs: raw.known_bug,
             external: raw.external,
-            protocol: raw.driver,
             client: raw.client,
             grpc: raw.grpc,
             deployment: Deployment {
-                before_start: raw.node.before_start.clone(),
-                user: raw.node.user.clone(),
-                after_start: raw.node.after_start.clone(),
-                upgrades: raw.node.upgrades.clone(),
-                rejoin: raw.node.rejoin.clone(),
-                startup: raw.node.startup(),
                 membership: raw.membership,
                 roles: raw.role,
                 faults: raw.fault,
@@ -323,46 +282,24 @@ impl From<RawSystem> for SystemSpec {
             scans: raw.scans,
             snapshot_log: raw.snapshot_log,
             is_piped: false,
-            base: System {
-                name: raw.name,
-                about: raw.about,
-                driver: raw.driver.into(),
-                login: raw.login,
-                packages: raw.packages,
-                faults: raw.faults,
-                params: raw.params,
-                clients: raw.clients,
-                node: raw.node.into(),
-                ready: raw.ready,
-                setup: raw.setup,
-                requests: raw.requests,
-                leader: raw.leader,
-                state: raw.state,
-                values: raw.values,
-                operation: raw.operation,
-                variant: (raw.variant.into_iter())
-                    .map(|(name, variant)| (name, variant.into()))
-                    .collect(),
-                here: None,
-                file: None,
-            },
-        }
-    }
-}
-
-impl From<RawSystem> for System {
-    fn from(raw: RawSystem) -> Self {
-        SystemSpec::from(raw).base
-    }
-}
-
-impl From<RawVariant> for Variant {
-    fn from(raw: RawVariant) -> Self {
-        Self {
+            name: raw.name,
             about: raw.about,
-            clients: raw.clients,
+            driver: raw.driver,
+            login: raw.login,
+            packages: raw.packages,
+            faults: raw.faults,
             params: raw.params,
+            clients: raw.clients,
+            node: raw.node,
+            ready: raw.ready,
+            setup: raw.setup,
+            requests: raw.requests,
+            leader: raw.leader,
+            state: raw.state,
+            values: raw.values,
             operation: raw.operation,
+            here: None,
+            file: None,
         }
     }
 }

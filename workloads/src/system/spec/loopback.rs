@@ -1,9 +1,9 @@
 //! What a system file says about running its nodes on loopback, without namespaces.
 
-use super::SystemSpec;
+use super::System;
 use crate::system::{DriverKind, Role, Template};
 
-impl SystemSpec {
+impl System {
     /// Whether nodes tell each other their addresses, so that all must use the same address for a node.
     pub(crate) fn advertises(&self) -> bool {
         let mut names = self.node_templates().flat_map(Template::placeholders);
@@ -23,9 +23,9 @@ impl SystemSpec {
             .any(|it| it.contains("0.0.0.0") || it.contains("[::]"))
         {
             Some("its nodes would listen on the machine's network; replace 0.0.0.0 or [::] with {address}")
-        } else if deployment.user.is_some() || roles().any(|role| role.user.is_some()) {
+        } else if self.node.user.is_some() || roles().any(|role| role.user.is_some()) {
             Some("only the full lab can run a node as another user; remove `user`")
-        } else if deployment.startup.localhost && has_fixed_port {
+        } else if self.node.localhost && has_fixed_port {
             Some("with `localhost`, Ordeal chooses the ports; give them only in `port` and `ports` of [node]")
         } else {
             None
@@ -38,9 +38,9 @@ impl SystemSpec {
         (node.command.iter().chain(node.env.values()))
             .chain(node.files.values())
             .chain(&node.member)
-            .chain(deployment.startup.args.templates())
-            .chain(&deployment.before_start)
-            .chain(&deployment.after_start)
+            .chain(self.node.args.templates())
+            .chain(&self.node.before_start)
+            .chain(&self.node.after_start)
             .chain(deployment.roles.values().flat_map(Role::templates))
             .chain(deployment.roles.values().flat_map(|role| &role.member))
     }

@@ -1,12 +1,11 @@
-//! [`SystemSpec`]: everything that a system file says, read and checked once.
+//! [`System`]: everything that a system file says, read and checked once.
 
 mod file;
 mod loopback;
 mod sizes;
 
 use std::collections::BTreeMap;
-use std::ops::{Deref, DerefMut};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::custom_fault::CustomKind;
 use super::deployment::Deployment;
@@ -20,25 +19,65 @@ use super::scope::Scope;
 use super::tls::Tls;
 use super::vary::Vary;
 use super::workloads::WorkloadProgram;
-use super::{DriverKind, Operation, System, SystemError, check, embedded, shipped};
+use super::{
+    Clients, DriverKind, LeaderProbe, Login, Node, Operation, Ready, Role, StateProbe, SystemError, Values,
+    Variant, check, embedded, shipped,
+};
+use file::RawSystem;
+pub(super) use file::RunDefaults;
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions, ScanPromise};
-use file::{Driver, RunDefaults};
-pub(super) use file::{RawSystem, RawVariant};
 
 /// The default rate and concurrency of a system with background workers. A backlog does not slow the clients down, so
 /// the usual rate would queue far more work than the run can wait for.
 const WORKERS_LOAD: (f64, u16) = (30.0, 4);
 
-/// A system under test. It dereferences to the released [`System`], which holds the sections of the first release.
-#[derive(Debug, Clone)]
-pub(crate) struct SystemSpec {
-    pub(super) base: System,
+/// A system under test, as its system file describes it.
+#[derive(Debug, Clone, serde::Deserialize, derive_more::Display)]
+#[serde(from = "RawSystem")]
+#[display("{name}: {about}")]
+pub struct System {
+    /// The name used in histories, reports and folders.
+    pub name: String,
+    /// One line for `workloads list`.
+    pub about: String,
+    /// The client protocol.
+    pub driver: DriverKind,
+    /// The credentials of native clients.
+    pub login: Login,
+    /// The Debian packages that provide the system.
+    pub packages: Vec<String>,
+    /// Faults that are added to the default set for runs in the lab.
+    pub faults: Vec<String>,
+    /// User-defined parameters, usable as placeholders everywhere. Variants may override them.
+    pub params: BTreeMap<String, String>,
+    /// Which nodes clients connect to.
+    pub clients: Clients,
+    /// How a node is started.
+    pub node: Node,
+    /// The readiness check.
+    pub ready: Option<Ready>,
+    /// A request that creates tables, buckets and the like. It is sent once, to the first node, when all are ready.
+    pub setup: Option<Operation>,
+    /// The HTTP requests that find the leader and change the membership, if the system has them.
+    pub requests: nemesis::backend::admin::Requests,
+    /// The leader request, for systems that `requests.leader` cannot describe.
+    pub leader: Option<LeaderProbe>,
+    /// The request for a replica's state, if the system reports it.
+    pub state: Option<StateProbe>,
+    /// How values look on the wire.
+    pub values: Values,
+    /// The supported operations, by their name in histories. Maelstrom's are predefined.
+    pub operation: BTreeMap<String, Operation>,
+    /// Other configurations of the system, by name: `--system NAME:VARIANT`.
+    pub variant: BTreeMap<String, Variant>,
+    /// The folder of the file, used to find programs beside it; `None` for a built-in system.
+    pub here: Option<PathBuf>,
+    /// The path of the file; `None` for a built-in system.
+    pub file: Option<PathBuf>,
     /// Defaults for runs.
     pub(crate) defaults: RunDefaults,
     /// The `[external]` table.
     pub(crate) external: ExternalFaults,
-    /// The driver that the file names. [`System::driver`] cannot represent every driver, and is HTTP for the others.
-    pub(crate) protocol: Driver,
     /// The `[client]` table.
     pub(crate) client: Option<ClientProgram>,
     /// The `[grpc]` table.
@@ -72,19 +111,18 @@ pub(crate) struct SystemSpec {
     pub(crate) snapshot_log: Option<String>,
     /// Whether the text came from a pipe, which no other process can read again.
     pub(crate) is_piped: bool,
-    /// The `defaults` and `scope` of each variant.
-    pub(super) variant_settings: BTreeMap<String, (RunDefaults, Scope)>,
 }
 
-impl SystemSpec {
-    /// See [`System::find`].
-    pub(crate) fn find(name_or_path: &str) -> Result<Self, SystemError> {
+impl System {
+    /// Finds a system by built-in name (`etcd`) or by path. A variant's name may follow after a colon
+    /// (`etcd:serializable`).
+    pub fn find(name_or_path: &str) -> Result<Self, SystemError> {
         let name_or_path = &shipped::canonical(name_or_path);
         let (base, variant) = match name_or_path.rsplit_once(':') {
             Some((base, variant)) if !variant.contains('/') => (base, Some(variant)),
             _ => (name_or_path.as_str(), None),
         };
-        let mut spec = match shipped::text(base) {
+        let spec = match shipped::text(base) {
             Some(text) => Self::parse(text, &shipped::path(base))?,
             None if !base.contains(['/', '.']) => {
                 let message = shipped::unknown(base);
@@ -92,19 +130,13 @@ impl SystemSpec {
             }
             None => Self::open(Path::new(base))?,
         };
-        if let Some(variant) = variant {
-            if let Some(variant) = spec.base.variant.get(variant) {
-                spec.vary
-                    .values
-                    .retain(|name, _| !variant.params.contains_key(name));
-            }
-            spec.base = spec.base.varied(variant)?;
-            spec.use_settings_of(variant);
+        match variant {
+            Some(variant) => spec.varied(variant),
+            None => Ok(spec),
         }
-        Ok(spec)
     }
 
-    /// See [`System::open`].
+    /// Reads and checks the system file at `path`. An error names the file, the line and what was probably meant.
     pub(crate) fn open(path: &Path) -> Result<Self, SystemError> {
         let text = std::fs::read_to_string(path).map_err(|source| SystemError::Read {
             path: path.to_owned(),
@@ -113,21 +145,19 @@ impl SystemSpec {
         let mut spec = Self::parse(&text, path)?;
         spec.is_piped = !path.is_file();
         let folder = (path.parent()).filter(|folder| *folder != Path::new("") && !spec.is_piped);
-        let system = &mut spec.base;
-        system.here = folder.unwrap_or(Path::new(".")).canonicalize().ok();
-        if let (Some(here), Some(identity)) = (&system.here, &mut system.login.identity) {
+        spec.here = folder.unwrap_or(Path::new(".")).canonicalize().ok();
+        if let (Some(here), Some(identity)) = (&spec.here, &mut spec.login.identity) {
             *identity = identity.from_folder(here);
         }
-        if let (Some(here), Some(ca)) = (&system.here, &mut spec.tls.ca) {
+        if let (Some(here), Some(ca)) = (&spec.here, &mut spec.tls.ca) {
             *ca = here.join(&ca);
         }
-        system.file = path.canonicalize().ok().filter(|_| !spec.is_piped);
+        spec.file = path.canonicalize().ok().filter(|_| !spec.is_piped);
         Ok(spec)
     }
 
     pub(super) fn parse(text: &str, path: &Path) -> Result<Self, SystemError> {
-        let raw: RawSystem = toml::from_str(text).map_err(|error| problem::syntax(path, text, &error))?;
-        let mut spec = Self::from(raw);
+        let mut spec: Self = toml::from_str(text).map_err(|error| problem::syntax(path, text, &error))?;
         if spec.driver == DriverKind::StdinJson {
             for (name, operation) in shipped::maelstrom() {
                 spec.operation.entry(name).or_insert(operation);
@@ -135,7 +165,7 @@ impl SystemSpec {
         }
         spec.check().map_err(|problem| problem.locate(path, text))?;
         if !spec.workloads.is_empty() && spec.deployment.has_workers(text) {
-            let variants = spec.variant_settings.values_mut().map(|(defaults, _)| defaults);
+            let variants = spec.variant.values_mut().map(|variant| &mut variant.defaults);
             for defaults in variants.chain([&mut spec.defaults]) {
                 defaults.load.rate.get_or_insert(WORKERS_LOAD.0);
                 defaults.load.concurrency.get_or_insert(WORKERS_LOAD.1);
@@ -147,20 +177,12 @@ impl SystemSpec {
     /// Checks every section. For a client program, also adds the stand-in tables that say what it can do.
     fn check(&mut self) -> Result<(), Problem> {
         if self.is_embedded() {
-            embedded::deploy(&mut self.base, &self.deployment, self.client.as_mut())?;
+            embedded::deploy(self)?;
         }
-        let is_program = matches!(self.protocol, Driver::Program | Driver::Embedded);
-        let system = &mut self.base;
-        let has_workloads = !self.workloads.is_empty();
-        program::check(
-            system,
-            &self.deployment,
-            is_program,
-            self.client.as_ref(),
-            has_workloads,
-        )?;
+        let is_program = self.driver.is_program();
+        program::check(self)?;
         for (name, workload) in &self.workloads {
-            workload.check(name, system)?;
+            workload.check(name, self)?;
         }
         let mut faults = self.deployment.faults.iter();
         if is_program
@@ -178,12 +200,12 @@ impl SystemSpec {
             );
             return Err(Problem::new(call.section(), "", message));
         }
-        check::check(system, &self.deployment, is_program, has_workloads)?;
+        check::check(self)?;
         if let Some(replica) = &self.replica {
-            check::check_replica(system, replica, is_program)?;
+            check::check_replica(self, replica)?;
         }
-        self.tls.check(system.driver, is_program)?;
-        self.vary.check(system)?;
+        self.tls.check(self.driver)?;
+        self.vary.check(self)?;
         self.scope.check(&self.deployment)?;
         self.defaults.load.check()?;
         if self
@@ -194,19 +216,19 @@ impl SystemSpec {
             let message = "`snapshot_log` is empty: give a part of the line that a node logs when it receives a snapshot";
             return Err(Problem::new("", "snapshot_log", message));
         }
-        grpc::check(system, matches!(self.protocol, Driver::Grpc | Driver::Grpcs))?;
-        if let Some(client) = &self.client {
-            client.describe(system);
-            self.replica = system.operation.remove("replica");
+        grpc::check(self)?;
+        if let Some(client) = self.client.clone() {
+            client.describe(self);
+            self.replica = self.operation.remove("replica");
         }
         if let Some(exercise) = &self.exercise {
-            exercise.check(system, is_program, self.replica.is_some())?;
+            exercise.check(self, is_program, self.replica.is_some())?;
         }
-        self.external.check(system)?;
+        self.external.check(self)?;
         (self.require_ports(self.sizes()[0].into()))
             .map_err(|message| Problem::new("node", "port", message))?;
         if self
-            .deployment
+            .node
             .rejoin
             .as_ref()
             .is_some_and(|it| it.empty_disk || it.add_first)
@@ -220,59 +242,10 @@ impl SystemSpec {
 
     /// Applies the values of `--param`.
     pub(crate) fn choose(&mut self, values: &[(String, String)]) -> anyhow::Result<()> {
-        self.vary
-            .choose(&mut self.base, values)
-            .map_err(anyhow::Error::msg)
-    }
-
-    fn use_settings_of(&mut self, variant: &str) {
-        if let Some(settings) = self.variant_settings.remove(variant) {
-            (self.defaults, self.scope) = settings;
-        }
-    }
-
-    /// Rebuilds the full spec of a [`System`] passed to the public API, by reading its other sections from its file.
-    pub(crate) fn from_released(system: &System) -> Result<Self, SystemError> {
-        let variant_of = |base: &str| system.name.strip_prefix(base)?.strip_prefix('-');
-        let is_base = |base: &&&str| system.name == **base || variant_of(base).is_some();
-        let mut spec = match (&system.file, shipped::NAMES.iter().rfind(is_base)) {
-            (Some(path), _) => Self::open(path)?,
-            (None, Some(base)) => Self::find(base)?,
-            (None, None) => return Ok(Self::bare(system)),
-        };
-        if let Some(variant) = variant_of(&spec.name) {
-            spec.use_settings_of(variant);
-        }
-        spec.base = system.clone();
-        Ok(spec)
-    }
-
-    /// A spec with only the sections that [`System`] holds.
-    pub(crate) fn bare(system: &System) -> Self {
-        Self {
-            base: system.clone(),
-            defaults: RunDefaults::default(),
-            external: ExternalFaults::default(),
-            protocol: Driver::default(),
-            client: None,
-            grpc: None,
-            deployment: Deployment::default(),
-            tls: Tls::default(),
-            vary: Vary::default(),
-            scope: Scope::default(),
-            known_bugs: Vec::new(),
-            replica: None,
-            exercise: None,
-            workloads: BTreeMap::new(),
-            revisions: Revisions::default(),
-            retention: false,
-            allows_parallel_runs: false,
-            has_exclusive_terms: false,
-            scans: None,
-            snapshot_log: None,
-            is_piped: false,
-            variant_settings: BTreeMap::new(),
-        }
+        let mut vary = std::mem::take(&mut self.vary);
+        let chosen = vary.choose(self, values);
+        self.vary = vary;
+        chosen.map_err(anyhow::Error::msg)
     }
 
     /// Where the file would describe the operation `f`.
@@ -310,12 +283,19 @@ impl SystemSpec {
 
     /// Whether the store is a library that its client program opens.
     pub(crate) fn is_embedded(&self) -> bool {
-        self.protocol == Driver::Embedded
+        self.driver == DriverKind::Embedded
     }
 
     /// Whether any process of a node is given the node's disk.
     pub(crate) fn uses_disk(&self) -> bool {
-        self.node.uses_disk() || self.deployment.uses_disk()
+        let node = &self.node;
+        let mut templates = (node.command.iter())
+            .chain(node.env.values())
+            .chain(node.files.values())
+            .chain(&node.before_start)
+            .chain(node.args.templates())
+            .chain(self.deployment.roles.values().flat_map(Role::templates));
+        node.run_in_data || templates.any(|it| it.names("data"))
     }
 
     /// Fails if the file does not say how to start a node, which the lab needs.
@@ -338,19 +318,5 @@ impl SystemSpec {
             self.name
         );
         Ok(())
-    }
-}
-
-impl Deref for SystemSpec {
-    type Target = System;
-
-    fn deref(&self) -> &System {
-        &self.base
-    }
-}
-
-impl DerefMut for SystemSpec {
-    fn deref_mut(&mut self) -> &mut System {
-        &mut self.base
     }
 }

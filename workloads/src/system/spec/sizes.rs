@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::SystemSpec;
+use super::System;
 use crate::system::{DriverKind, Template};
 
 /// The default cluster sizes. Three nodes come first: that is the cheapest cluster, and every vote in it counts.
 const SIZES: [u8; 3] = [3, 1, 5];
 
-impl SystemSpec {
+impl System {
     /// The cluster sizes to test in the lab, the preferred one first.
     pub(crate) fn sizes(&self) -> Vec<u8> {
         let fits = |nodes: &u8| {
@@ -16,7 +16,7 @@ impl SystemSpec {
                 .require_fit(&self.node, usize::from(*nodes))
                 .is_ok()
         };
-        let listed = self.deployment.startup.listed_nodes();
+        let listed = self.node.listed_nodes();
         match &self.scope.nodes {
             promised if !promised.is_empty() => promised.iter().map(|nodes| nodes.get()).collect(),
             _ if listed.is_some() => Vec::from_iter(listed.map(|nodes| nodes.min(50) as u8)),
@@ -29,7 +29,7 @@ impl SystemSpec {
 
     /// Whether the file says how many nodes there are, in `[scope]` or by a list of ports.
     pub(crate) fn fixes_sizes(&self) -> bool {
-        !self.scope.nodes.is_empty() || self.deployment.startup.listed_nodes().is_some()
+        !self.scope.nodes.is_empty() || self.node.listed_nodes().is_some()
     }
 
     /// Returns an error unless the file's roles and ports fit a lab cluster of `nodes` nodes.
@@ -40,7 +40,7 @@ impl SystemSpec {
 
     /// All ports that the file gives to the node with the zero-based index `place`.
     pub(crate) fn ports_of(&self, place: usize) -> Vec<u16> {
-        let own = self.deployment.startup.ports_at(self.node.port, place);
+        let own = self.node.ports_at(place);
         let ready = self.ready.as_ref().and_then(|ready| ready.port);
         (own.into_iter().map(|(_, port)| port))
             .chain(self.deployment.roles_at(place).filter_map(|role| role.port))
@@ -50,7 +50,7 @@ impl SystemSpec {
 
     /// Returns an error if any of `nodes` nodes lacks a port or, with `localhost`, if two nodes share a port.
     pub(super) fn require_ports(&self, nodes: usize) -> Result<(), String> {
-        let startup = &self.deployment.startup;
+        let startup = &self.node;
         startup.require_ports(nodes)?;
         let mut owners = BTreeMap::new();
         for place in (0..nodes).filter(|_| startup.localhost) {
@@ -77,9 +77,9 @@ impl SystemSpec {
         let (node, deployment) = (&self.node, &self.deployment);
         let mut templates = (node.command.iter().chain(node.env.values()))
             .chain(node.files.values())
-            .chain(deployment.startup.args.templates())
-            .chain(&deployment.before_start)
-            .chain(&deployment.after_start)
+            .chain(self.node.args.templates())
+            .chain(&self.node.before_start)
+            .chain(&self.node.after_start)
             .chain(self.client.iter().flat_map(|client| &client.command));
         let names_peers = |template: &Template| {
             (["members", "members...", "peers...", "first", "nodes", "addresses"].iter())
@@ -87,8 +87,8 @@ impl SystemSpec {
                 || template.names("peers") && !self.params.contains_key("peers")
         };
         templates.any(names_peers)
-            || deployment.startup.localhost
-            || !deployment.startup.args.join.is_empty()
+            || self.node.localhost
+            || !self.node.args.join.is_empty()
             || !deployment.roles.is_empty()
             || self.driver == DriverKind::StdinJson
             || self.requests.add.is_some()

@@ -77,15 +77,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Applies this schedule to `load`. Clients change phase independently, so a blocked one delays no other.
-    ///
-    /// # Errors
-    /// If a phase names an operation that the load lacks.
-    pub fn of(&self, load: Box<dyn Load>) -> Result<Box<dyn Load>, String> {
-        self.in_bursts(load, 1)
-    }
-
-    /// Like [`Self::of`], with random bursts of up to `largest` operations.
+    /// Applies this schedule to `load`, with random bursts of up to `largest` operations. Clients change phase
+    /// independently, so a blocked one delays no other. Fails if a phase names an operation that the load lacks.
     pub(crate) fn in_bursts(&self, load: Box<dyn Load>, largest: u32) -> Result<Box<dyn Load>, String> {
         let known = load.shares();
         let load = Shared::new(load);
@@ -214,7 +207,7 @@ mod tests {
 
     /// The scheduled second and the name of each operation, for one client that gets instant responses.
     fn due(timing: &Timing) -> Vec<(u64, &'static str)> {
-        let mut load = timing.of(load("cas-register")).expect("known");
+        let mut load = timing.in_bursts(load("cas-register"), 1).expect("known");
         let mut context = Context::at(0, 0, 0);
         let mut due = Vec::new();
         loop {
@@ -263,7 +256,7 @@ mod tests {
     fn a_phase_in_which_there_is_nothing_to_do_ends_in_an_open_loop_too() {
         let mut open = timing(&["1s:50:release", "1s:50:acquire"], None);
         open.pace = Pace::Open;
-        let mut load = open.of(load("lock")).expect("known");
+        let mut load = open.in_bursts(load("lock"), 1).expect("known");
         let mut context = Context::at(0, 0, 0);
         loop {
             match load.next(context) {
@@ -277,11 +270,15 @@ mod tests {
 
     #[test]
     fn shares_are_those_of_all_phases_together() {
-        let load = |phases: &[&str]| timing(phases, None).of(load("register")).expect("known");
+        let load = |phases: &[&str]| {
+            timing(phases, None)
+                .in_bursts(load("register"), 1)
+                .expect("known")
+        };
         assert_eq!(load(&["1s:5:set"]).shares(), [("set", 0.5)]);
         // A phase that the operation limit never reaches gets no share.
         let cut = timing(&["1s:100:set", "1s:100:get"], Some(80))
-            .of(crate::workload::shape::reserve::tests::load("register"));
+            .in_bursts(crate::workload::shape::reserve::tests::load("register"), 1);
         assert_eq!(cut.expect("known").shares(), [("set", 0.5)]);
         // Half of the operations fall in the unrestricted phase.
         assert_eq!(
@@ -305,7 +302,7 @@ mod tests {
             assert!(text.parse::<Phase>().is_err(), "{text}");
         }
         let unknown = timing(&["1s:5:cas"], None)
-            .of(load("register"))
+            .in_bursts(load("register"), 1)
             .err()
             .expect("refused");
         assert_eq!(unknown, "the workload has no `cas`; its operations are get, set");

@@ -105,13 +105,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::system::SystemSpec;
+    use crate::system::System;
     use crate::workload::{LoadOptions, Workload};
 
     /// Draws operations from a workload. Returns the values that they write, and the values that the cas operations
     /// expect.
     fn drawn(workload: &str, values: Values) -> (Vec<i64>, Vec<i64>) {
-        let system = SystemSpec::find("kvnode").expect("built in");
+        let system = System::find("kvnode").expect("built in");
         let options = LoadOptions::for_system(&system, 1, 10, 400);
         let mut load = with_values((Workload::named(workload).expect("known").load)(&options), values);
         let (context, mut written, mut expected) = (Context::at(0, 0, 0), Vec::new(), Vec::new());

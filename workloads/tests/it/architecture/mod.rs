@@ -46,29 +46,6 @@ fn the_code_that_verifies_a_verdict_imports_nothing_from_the_search() {
 }
 
 #[test]
-fn only_the_adapter_names_a_variant_of_the_released_fault() {
-    let variant = regex_lite::Regex::new(r"\b(Extended)?Fault(::[A-Z{*]| as\b)").unwrap();
-    let mut folders = ["nemesis/src", "workloads/src"]
-        .map(|src| Path::new(ROOT).join(src))
-        .to_vec();
-    let mut found = Vec::new();
-    while let Some(folder) = folders.pop() {
-        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-            if path.is_dir() {
-                folders.push(path);
-            } else if fs::read_to_string(&path).is_ok_and(|text| variant.is_match(&text)) {
-                found.push(path.strip_prefix(ROOT).unwrap().to_owned());
-            }
-        }
-    }
-    assert_eq!(
-        found,
-        [Path::new("nemesis/src/fault/released.rs")],
-        "match on `FaultKind` instead"
-    );
-}
-
-#[test]
 fn the_rules_see_through_re_exports_and_macros_and_skip_tests() {
     let src = tempfile::tempdir().unwrap();
     fs::create_dir(src.path().join("high")).unwrap();

@@ -21,10 +21,8 @@ use nix::libc;
 use rand::RngExt;
 
 use super::caller::{Caller, calling_thread};
-use super::gate;
-use super::holds;
 use super::step::CallStep;
-use super::{Shared, State};
+use super::{Shared, State, gate, holds};
 use crate::backend::lab::error_hook::{ErrorHook, PendingCall};
 use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, Paths, ROOT, SyncScope};
 use crate::fault::link::Probability;
@@ -143,7 +141,7 @@ impl State {
         if !call.room.is_empty() || verb == "create" {
             call.used = self.model.live().blocks(|inode| self.opens.contains_key(&inode));
         }
-        (hook.0)(PendingCall { verb, path, ..call })
+        hook(PendingCall { verb, path, ..call })
     }
 
     /// Fails with ENOSPC if the disk is full and `pages` is not zero.

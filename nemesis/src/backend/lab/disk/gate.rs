@@ -190,7 +190,7 @@ mod tests {
     use std::thread::JoinHandle;
 
     use super::*;
-    use crate::backend::lab::NodeExtras;
+    use crate::backend::lab::DiskSpec;
 
     struct Running {
         performed: Arc<AtomicBool>,
@@ -240,7 +240,7 @@ mod tests {
             (|state| state.off = true, false),
         ];
         for (end, succeeds) in ends {
-            let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
+            let shared = Shared::new(Image::empty(0, 0), &DiskSpec::default(), 1);
             change(&shared, |state| state.gate.holds_fsyncs = true);
             let fsync = Running::start(&shared, Call::Fsync, "a");
             while shared.state.lock().gate.held_fsyncs == 0 {
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn hold_skips_a_rename_that_has_locked_its_folder_already() {
-        let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
+        let shared = Shared::new(Image::empty(0, 0), &DiskSpec::default(), 1);
         change(&shared, |state| state.gate.too_early.extend([7]));
         let latch = Latch::new("before rename *".parse().expect("a point"), false);
         let watch = holds::watch(&shared, &NodeId::numbered(1), &latch);
@@ -281,7 +281,7 @@ mod tests {
             (Side::Before, "was about to sync log/2.wal"),
             (Side::After, "synced log/2.wal"),
         ] {
-            let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
+            let shared = Shared::new(Image::empty(0, 0), &DiskSpec::default(), 1);
             let (_trap, details) = trap(&shared, side, 2);
             for (call, path) in [
                 (Call::Fsync, "1.wal"),
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn a_caught_call_goes_on_when_its_trap_is_dropped() {
-        let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
+        let shared = Shared::new(Image::empty(0, 0), &DiskSpec::default(), 1);
         let (trap, details) = trap(&shared, Side::Before, 1);
         let caught = Running::start(&shared, Call::Fsync, "1.wal");
         details.recv().expect("it is caught");

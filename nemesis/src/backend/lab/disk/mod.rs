@@ -25,14 +25,14 @@ use parking_lot::{Condvar, Mutex};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use crate::backend::lab::DiskSpec;
 use crate::backend::lab::error_hook::ErrorHook;
-use crate::backend::lab::launch::NodeExtras;
 use crate::backend::latch::Latch;
 use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
-use crate::disk::internal::OnFileEvent;
 use crate::disk::{
-    Call, CallLog, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace, Unseen, Watcher,
+    Call, CallLog, Change, Image, Inode, Kind, Model, Node, OnFileEvent, Pages, SyncScope, Trace, Unseen,
+    Watcher,
 };
 use crate::fault::link::Probability;
 use crate::fault::node::NodeId;
@@ -240,19 +240,19 @@ struct Shared {
 }
 
 impl Shared {
-    fn new(image: Image, extras: &NodeExtras, seed: u64) -> Arc<Shared> {
-        let mut model = Model::new(image, extras.disk_rules);
-        model.atomic_write = extras.atomic_write;
+    fn new(image: Image, spec: &DiskSpec, seed: u64) -> Arc<Shared> {
+        let mut model = Model::new(image, spec.rules);
+        model.atomic_write = spec.atomic_write;
         let state = State {
-            trace: (extras.record_limit).map(|limit| (Trace::new(model.clone(), limit), limit)),
-            log: extras.errors.as_ref().map(|_| CallLog::new(model.live())),
+            trace: (spec.record_limit).map(|limit| (Trace::new(model.clone(), limit), limit)),
+            log: spec.errors.as_ref().map(|_| CallLog::new(model.live())),
             watcher: None,
-            errors: extras.errors.clone(),
+            errors: spec.errors.clone(),
             model,
             hook: None,
             notifier: None,
             generation: 0,
-            spared: extras.spared.clone(),
+            spared: spec.spared.clone(),
             mappable: BTreeMap::new(),
             next_write_back: Instant::now(),
             opens: BTreeMap::new(),
@@ -314,7 +314,7 @@ impl std::fmt::Debug for Disk {
 impl Disk {
     /// Mounts a disk at `path`, creating the directory if needed. Its existing contents are copied to the
     /// disk and are durable.
-    pub(crate) fn mount(path: &Path, extras: &NodeExtras, seed: u64) -> std::io::Result<Disk> {
+    pub(crate) fn mount(path: &Path, spec: &DiskSpec, seed: u64) -> std::io::Result<Disk> {
         std::fs::create_dir_all(path)?;
         let owner = std::fs::metadata(path)?;
         let (uid, gid) = (owner.uid(), owner.gid());
@@ -337,7 +337,7 @@ impl Disk {
             flags,
             Some(options.as_str()),
         )?;
-        let shared = Shared::new(image, extras, seed);
+        let shared = Shared::new(image, spec, seed);
         let mut config = Config::default();
         config.n_threads = Some(THREADS);
         let session = Session::from_fd(
@@ -353,7 +353,7 @@ impl Disk {
                 path: path.to_owned(),
                 shared,
                 session: Some(session),
-                expects_holds: extras.expects_holds,
+                expects_holds: spec.expects_holds,
             }),
             Err(error) => {
                 let _ = umount2(path, MntFlags::MNT_DETACH);

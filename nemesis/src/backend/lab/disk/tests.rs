@@ -6,8 +6,7 @@ use std::process::{Child, Command, Stdio};
 use nix::sched::{CloneFlags, unshare};
 
 use super::*;
-use crate::disk::Deviation;
-use crate::disk::internal::{FileChange, FileEvent, path_of};
+use crate::disk::{Deviation, FileChange, FileEvent};
 
 /// Opens `f`, which has four durable pages of `o`.
 const PRELUDE: &str = "import mmap, os, sys; f = os.open('f', os.O_RDWR)";
@@ -24,11 +23,11 @@ impl Mounted {
         mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).expect("root");
         let folder = tempfile::tempdir().expect("a folder");
         std::fs::write(folder.path().join("f"), [b'o'; 4 * 4096]).expect("writable");
-        let extras = NodeExtras {
+        let spec = DiskSpec {
             record_limit: Some(1 << 20),
-            ..NodeExtras::default()
+            ..DiskSpec::default()
         };
-        let disk = Disk::mount(folder.path(), &extras, 1).expect("FUSE");
+        let disk = Disk::mount(folder.path(), &spec, 1).expect("FUSE");
         Mounted { disk, folder }
     }
 
@@ -151,10 +150,7 @@ fn trace_names_a_file_by_the_link_that_remains() {
     );
     replay.advance_to(2);
     assert_eq!(
-        calls[1]
-            .inode
-            .and_then(|inode| path_of(&replay, inode))
-            .as_deref(),
+        calls[1].inode.and_then(|inode| replay.path_of(inode)).as_deref(),
         Some("g")
     );
 }

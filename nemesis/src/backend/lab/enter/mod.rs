@@ -36,9 +36,8 @@ use nix::sys::socket::{
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getegid, geteuid, getppid, setpgid};
 
-use crate::backend::Unsupported;
-use crate::backend::doctor;
 use crate::backend::lab::net;
+use crate::backend::{Unsupported, doctor};
 use crate::os::signals::is_ignored;
 
 /// Why the lab could not be entered. The calling process is unchanged.
@@ -67,7 +66,8 @@ pub enum EnterError {
 pub struct LabHandle {
     line: OwnedFd,
     unprivileged: bool,
-    pub(super) has_namespaces: bool,
+    /// False if the nodes are plain processes.
+    pub has_namespaces: bool,
 }
 
 /// Enters the lab. Call it at the start of `main`, before any other thread exists.

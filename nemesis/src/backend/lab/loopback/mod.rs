@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 pub use addresses::{Addresses, Reservation, Routing};
 
 use super::machine::Machine;
-use super::{Lab, LabError, LabHandle, Network, NodeExtras, NodeSpec, check_nodes, system};
+use super::{Lab, LabError, LabHandle, Network, NodeSpec, check_nodes, system};
 use crate::backend::{Unsupported, listener};
 use crate::fault::Ability;
 use crate::fault::link::{Link, LinkMatrix};
@@ -87,18 +87,16 @@ impl Loopback {
     }
 }
 
-/// Like [`Lab::start_with`], for nodes whose commands use the addresses of `reservation`.
+/// Like [`Lab::start`], for nodes whose commands use the addresses of `reservation`.
 pub fn start_on_loopback(
     handle: LabHandle,
     reservation: Reservation,
     seed: u64,
-    specs: Vec<(NodeSpec, NodeExtras)>,
+    specs: Vec<NodeSpec>,
 ) -> Result<Lab, LabError> {
-    let nodes = Vec::from_iter(specs.iter().map(|(spec, _)| spec.id.clone()));
+    let nodes = Vec::from_iter(specs.iter().map(|spec| spec.id.clone()));
     check_nodes(&nodes)?;
-    let machines = specs
-        .into_iter()
-        .map(|(spec, extras)| Machine::new(spec, extras, None, None, None));
+    let machines = specs.into_iter().map(|spec| Machine::new(spec, None, None, None));
     let shared = Arc::new(Shared {
         addresses: reservation.addresses,
         machines: machines.collect(),

@@ -46,8 +46,8 @@ pub(super) fn sample(ability: Ability) -> Link {
         },
         _ => Link {
             delay: Some(Delay {
-                mean: crate::fault::duration::Span::from_millis(1),
-                jitter: crate::fault::duration::Span::default(),
+                mean: units::Span::from_millis(1),
+                jitter: units::Span::default(),
                 distribution: Distribution::Uniform,
             }),
             duplicate: tenth,

@@ -14,11 +14,10 @@ use crate::cli::ci::{Found, Severity, indented};
 use crate::finding::Finding;
 use crate::record::folder::folders;
 use crate::record::origin::{self, Attributes, Origin, packed_name};
-use crate::record::program_copy;
 use crate::record::system_files::{SystemFiles, files_in, is_separator, missing_paths, normalized};
-use crate::record::traffic;
+use crate::record::{program_copy, traffic};
 use crate::report::markdown;
-use crate::system::quoted;
+use nemesis::os::shell::quoted;
 
 /// The most lines of one log that are searched for credentials, and the most of those that differ only in digits.
 const SEARCHED_LINES: (usize, usize) = (1000, 20);

@@ -60,15 +60,7 @@ struct Tally {
 }
 
 /// Copies the files of runs, worst run first, and reports those that did not fit.
-///
-/// # Errors
-/// When there is no run, the output directory is not empty, or a file cannot be copied.
-pub fn bundle(args: &BundleArgs) -> Result<()> {
-    bundle_with(args, false)
-}
-
-/// Like [`bundle`]. With `has_traffic`, also copies the traffic between nodes.
-pub(crate) fn bundle_with(args: &BundleArgs, has_traffic: bool) -> Result<()> {
+pub(crate) fn bundle(args: &BundleArgs, has_traffic: bool) -> Result<()> {
     let given = runs(&args.paths)?;
     let out = &args.out;
     if fs::read_dir(out).is_ok_and(|mut entries| entries.next().is_some()) {
@@ -306,20 +298,9 @@ impl Write for Capped {
 
 /// `500kB`, `25MB`, `1GB`, or plain bytes.
 fn size(text: &str) -> Result<u64, String> {
-    let wanted = || "expected a size such as 500kB, 25MB or 1GB".to_owned();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().map_err(|_| wanted())?;
-    let unit = match &text[digits..] {
-        "" | "B" => 1,
-        "kB" | "KB" | "k" => 1000,
-        "MB" | "M" => 1_000_000,
-        "GB" | "G" => 1_000_000_000,
-        _ => return Err(wanted()),
-    };
-    match number.checked_mul(unit) {
-        Some(bytes) if bytes >= 2 * LIST_ROOM => Ok(bytes),
-        Some(_) => Err(format!("the minimum is {}", human(2 * LIST_ROOM))),
-        None => Err(wanted()),
+    match units::size(text)? {
+        bytes if bytes >= 2 * LIST_ROOM => Ok(bytes),
+        _ => Err(format!("the minimum is {}", human(2 * LIST_ROOM))),
     }
 }
 
@@ -371,7 +352,7 @@ mod tests {
             out: out.to_owned(),
             cap: size(cap).expect("a size"),
         };
-        bundle(&args).expect("bundled");
+        bundle(&args, false).expect("bundled");
         let mut names = Vec::new();
         let mut folders = vec![out.to_owned()];
         let mut sum = 0;
@@ -642,13 +623,13 @@ mod tests {
             out: run,
             cap: 1_000_000,
         };
-        let error = bundle(&args).expect_err("refused").to_string();
+        let error = bundle(&args, false).expect_err("refused").to_string();
         assert!(error.contains("is not empty"), "{error}");
         let nowhere = BundleArgs {
             paths: vec![folder.path().join("nowhere")],
             ..args
         };
-        let error = bundle(&nowhere).expect_err("refused").to_string();
+        let error = bundle(&nowhere, false).expect_err("refused").to_string();
         assert!(error.contains("no run found"), "{error}");
     }
 

@@ -2,7 +2,7 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use nemesis::lab::internal::Fate;
+use nemesis::backend::lab::Fate;
 use rand::{RngExt, SeedableRng};
 
 use super::*;

@@ -1,7 +1,7 @@
-//! Quoting for the commands that messages suggest.
+//! Quoting for a shell.
 
 /// Quotes `word` if a shell would split or expand it.
-pub(crate) fn quoted(word: &str) -> String {
+pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:,=+@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         word.to_owned()
