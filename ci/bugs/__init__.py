@@ -1,1 +1,1 @@
-"""The real-bug benchmark; `ci/real-bugs` is its command."""
+"""The suites of `ci/score`."""

@@ -10,8 +10,8 @@ from .searches import Search
 
 # The families of the faults that stop a node's process.
 CRASHES = ("kill", "restart", "crash-loop", "power-failure", "torn-write")
-# How many planted bugs simulated runs may miss.
-GUEST_MISSES = 6
+# The share of the findings whose anomaly must be one that their planted bug can cause.
+NAMED_SHARE = 0.8
 
 
 def table(heading: str, lines: list[list[str]]) -> str:
@@ -44,6 +44,9 @@ class Score:
         times = [it.seconds if it and not row.is_untraced else inf for it in firsts] or [inf]
         # Infinite unless most searches found the bug. With `--retry`, either of the two searches is enough.
         self.seconds = min(times) if any(it.args.retry for it in self.affected) else median(times)
+        if row.share is not None:
+            is_found = self.findings and len(self.findings) >= row.share * len(times)
+            self.seconds = median(it.seconds for it in self.findings) if is_found else inf
         self.causes = [] if row.causes is None or row.is_untraced else self.findings
         self.wrong = [it for it in self.causes if it.cause not in (CANNOT_TELL, *(row.causes or ()))]
 
@@ -70,7 +73,7 @@ class Score:
         incomplete = [it for it in self.affected if not it.is_done() or it.result().verdict == "error"]
         found = f"{len(self.findings)} of {len(self.affected)}" + (f" ({verdicts(incomplete)})" if incomplete else "")
         found += ", not counted" if row.is_untraced else ""
-        is_clean = row.affected.bug or {it.result().verdict for it in self.control} == {"valid"}
+        is_clean = row.affected.bug or row.affected.run or {it.result().verdict for it in self.control} == {"valid"}
         return [
             row.title + ("" if is_clean else " †"),
             "held out" if row.is_held_out else "tuning",
@@ -150,7 +153,9 @@ def exit_code(searches: list[Search], has_failed: bool) -> int:
     return int(has_failed) if all(map(Search.is_done, searches)) else 2
 
 
-def report(scores: list[Score], searches: list[Search], all_rows: list[Row], budget_s: int) -> int:
+def report(
+    scores: list[Score], searches: list[Search], all_rows: list[Row], budget_s: int, most_misses: int | None
+) -> int:
     """Prints everything, and returns the exit code."""
     bugs = [it for it in scores if it.row.affected]
     valid = table("store | version | verdicts | tested", [it.cells() for it in scores if it not in bugs])
@@ -163,7 +168,11 @@ def report(scores: list[Score], searches: list[Search], all_rows: list[Row], bud
             if it.side == side and not any(row.affected == it.subject and it.matches(row, finding) for row in all_rows)
         ]
         parts += ["\n- ".join([title, *others])] if others else []
-    missed = [it for it in bugs if it.seconds == inf and searches[0].method == "guest"]
-    failed = ", ".join(it.row.name for it in scores if it.has_failed() or it in missed and len(missed) > GUEST_MISSES)
-    print(*filter(None, [*parts, failed and f"Not as expected: {failed}."]), sep="\n\n")
+    missed = [it for it in bugs if it.seconds == inf]
+    too_many = missed if most_misses is not None and len(missed) > most_misses else []
+    failed = [it.row.name for it in scores if it.has_failed() or it in too_many]
+    if named := [found.anomaly in it.row.anomalies for it in bugs if it.row.anomalies for found in it.findings]:
+        parts.append(f"{sum(named)} of {len(named)} findings name an anomaly that their bug can cause.")
+        failed += ["the names of the anomalies"] if sum(named) < NAMED_SHARE * len(named) else []
+    print(*filter(None, [*parts, failed and f"Not as expected: {', '.join(failed)}."]), sep="\n\n")
     return exit_code(searches, bool(failed))

@@ -1,4 +1,4 @@
-"""Runs a hunt, a soak, `crash` or simulated runs on one subject, and reads the result."""
+"""Runs a hunt, a soak, `crash`, or single or simulated runs on one subject, and reads the result."""
 
 import json
 import re
@@ -59,8 +59,9 @@ class Search:
 
     def result(self) -> Result:
         if done := read_json(self.folder / "done.json"):
-            found = (Finding(done["seconds"], self.folder),) if done["verdict"] == "invalid" else ()
-            return Result(done["verdict"], True, found)
+            folder = self.folder / "latest" if self.method == "run" else self.folder
+            finding = Finding(done["seconds"], folder, anomaly=done.get("anomaly") or "a violation")
+            return Result(done["verdict"], True, (finding,) if done["verdict"] == "invalid" else ())
         if crash := read_json(self.folder / "latest/crash.json"):
             findings = [Finding.of_crash(it, it["seconds"]) for it in crash["findings"]]
             extent = f"{crash['states_checked']} states, {crash['states_left']} left"
@@ -85,7 +86,8 @@ class Search:
 
     def first_of(self, row: Row) -> Finding | None:
         """The last run of a campaign may outlast the budget. What it finds then does not count."""
-        in_time = (it for it in self.result().findings if it.seconds <= self.args.budget or self.method == "crash")
+        is_campaign = self.method not in ("crash", "run")
+        in_time = (it for it in self.result().findings if it.seconds <= self.args.budget or not is_campaign)
         return next((it for it in in_time if self.matches(row, it)), None)
 
     def has_found_all(self) -> bool:
@@ -124,8 +126,21 @@ class Search:
             raise ChildProcessError(f"`{words[0]}` exited with code {process.returncode}:\n{last_lines}")
         return VERDICTS[process.returncode]
 
-    def finish(self, verdict: str, seconds: float = 0) -> None:
-        (self.folder / "done.json").write_text(json.dumps({"verdict": verdict, "seconds": seconds}))
+    def finish(self, verdict: str, seconds: float = 0, anomaly: str = "") -> None:
+        (self.folder / "done.json").write_text(json.dumps({"verdict": verdict, "seconds": seconds, "anomaly": anomaly}))
+
+    def run_once(self, flags: list[str]) -> None:
+        """Hundreds of runs would fill the disk, so one in kvnode is deleted if it has the expected verdict."""
+        flags += self.subject.run.format(budget=f"{self.args.budget}s").split()
+        verdict = self.execute("run", *flags, "--discard-data", "--store", str(self.folder))
+        results = read_json(self.folder / "latest/results.json")
+        seconds = (results["violation"] or {}).get("at_s", results["conduct"]["load_end_ns"] / 1e9)
+        self.finish(verdict, seconds, next((it["signature"].split()[0] for it in results["findings"]), ""))
+        if self.args.suite == "controls":
+            versions = results["versions"]
+            (self.folder / "version.txt").write_text(versions.get("installed package") or versions["node program"])
+        elif verdict == ("invalid" if self.subject.bug else "valid"):
+            shutil.rmtree((self.folder / "latest").resolve())
 
     def simulate(self, flags: list[str]) -> None:
         """A run that finds a planted bug must repeat once, and one of the method `repeat` twice."""
@@ -148,11 +163,13 @@ class Search:
         flags = [*self.subject.flags(), *self.flags, "--seed", str(self.seed * (1000 if self.method == "soak" else 1))]
         if self.method in ("guest", "repeat"):
             return self.simulate(flags)
-        flags += ["--budget", f"{self.args.budget}s"]
         flags += [f"--param={param}" for param in self.subject.params]
         if self.side == "control":
             flags += [f"--known-bug={bug}" for bug in self.subject.known_bugs]
             flags += [f"--except={name}" for name in self.subject.excepted]
+        if self.method == "run":
+            return self.run_once(flags)
+        flags += ["--budget", f"{self.args.budget}s"]
         campaign = [self.method, *flags, "--no-reduce", "--out", str(self.folder / self.method)]
         if self.method == "crash":
             self.execute("crash", *flags, "--store", str(self.folder))

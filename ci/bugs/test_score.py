@@ -1,6 +1,7 @@
-"""Tests of ci/score and its presets, with a stand-in for `workloads`. Run with `python3 ci/bugs/test_score.py`."""
+"""Tests of ci/score, with a stand-in for `workloads`. Run with `python3 ci/bugs/test_score.py`."""
 
 import json
+import os
 import subprocess
 import sys
 import tempfile
@@ -12,7 +13,7 @@ sys.dont_write_bytecode = True
 
 from findings import Finding, loses_commit_in_crash  # noqa: E402
 
-SCRIPT = Path(__file__).resolve().parents[1] / "real-bugs"
+SCRIPT = Path(__file__).resolve().parents[1] / "score"
 # Logs its flags, and reports the anomalies that script.json has for its system and seed.
 STAND_IN = """#!/usr/bin/env python3
 import json, pathlib, sys
@@ -29,6 +30,8 @@ if flag("--store"):
     run = pathlib.Path(flag("--store"), "latest")
     run.mkdir(exist_ok=True)
     (run / "history.jsonl").write_text((here / "calls").read_text() if "varies" in script else "")
+    results = {"violation": {"at_s": 2}, "findings": [{"signature": "lost-write"}], "conduct": {"load_end_ns": 5e9}}
+    (run / "results.json").write_text(json.dumps(results | {"versions": {"node program": "1"}} | script.get("run", {})))
     if sys.argv[1] == "crash":
         crash = {"verdict": "valid", "states_checked": 5, "states_left": 0}
         (run / "crash.json").write_text(json.dumps(crash | {"findings": script.get(flag("--system")[-4:], [])}))
@@ -65,12 +68,13 @@ class RealBugs(unittest.TestCase):
             (self.folder / build).mkdir()
             (self.folder / build / "versions.txt").write_text(version)
 
-    def run_with(self, script, *words, row="nats-cas", preset="real-bugs"):
+    def run_with(self, script, *words, row="nats-cas", suite="published"):
         (self.folder / "script.json").write_text(json.dumps(script))
         (self.folder / "calls").write_text("")
         paths = ["--workloads", self.folder / "workloads", "--cache", self.folder, "--out", self.folder / "out"]
-        command = [SCRIPT.with_name(preset), row, "--jobs", "6", *paths, *words]
-        done = subprocess.run(command, capture_output=True, text=True)
+        command = [SCRIPT, suite, *filter(None, [row]), "--jobs", "6", *paths, *words]
+        env = os.environ | {"PATH": f"{self.folder}:{os.environ['PATH']}"}
+        done = subprocess.run(command, capture_output=True, text=True, env=env)
         return done.returncode, done.stdout + done.stderr, (self.folder / "calls").read_text().splitlines()
 
     def test_only_the_control_is_told_of_its_other_bugs(self):
@@ -203,7 +207,7 @@ class RealBugs(unittest.TestCase):
             (found | {"candidates": [{}], "reduced": "unsynced-data"}, 0, "1 right (1 only after a reduction)"),
         ]:
             flags = ["--bugs", "no-fsync", "--seeds", "1", "--fresh"]
-            code, output, _ = self.run_with(script, *flags, row="planted", preset="hunt-bugs")
+            code, output, _ = self.run_with(script, *flags, row="", suite="planted")
             self.assertEqual((code, text in output), (expected, True), output)
 
     def test_a_crash_row_must_be_in_the_affected_store_only(self):
@@ -215,10 +219,63 @@ class RealBugs(unittest.TestCase):
 
     def test_simulated_runs_must_repeat_and_most_must_be_valid(self):
         def code(check, script, *flags):
-            return self.run_with(script, *flags, "--rate", "5", row=check, preset="guest-runs")[0]
+            return self.run_with(script, *flags, "--rate", "5", row="", suite=f"guest-{check}")[0]
 
         self.assertEqual([code("repeat", it) for it in ({"1": 1}, {"varies": True})], [0, 1])
         self.assertEqual([code("clean", it, "--seeds=3") for it in ({"1": 2}, {"1": 2, "2": 2}, {"1": 1})], [0, 1, 1])
+
+    def test_preset_must_catch_its_bug_in_nine_of_ten_runs_and_name_it(self):
+        for caught, results, expected in [(9, {}, 0), (8, {}, 1), (10, {"findings": [{"signature": "crash-x"}]}, 1)]:
+            script = {str(seed + 1): 1 for seed in range(caught)} | {"run": results}
+            code, output, calls = self.run_with(script, "--fresh", row="no-fsync", suite="scorecard")
+            self.assertEqual((code, f"| {caught} of 10 |" in output), (expected, True), output)
+        self.assertIn("--workload append --nemesis power-failure --time-limit 60s", calls[0])
+
+    def test_default_run_may_miss_seven_bugs(self):
+        for row, expected in [("[a-c]*", 0), ("[a-f]*", 1)]:
+            code, output, _ = self.run_with({}, "--seeds", "1", row=row, suite="scorecard-default")
+            self.assertEqual(code, expected, output)
+
+    def test_clean_build_must_be_valid_and_runs_each_preset_once(self):
+        for verdict, expected in [(0, 0), (1, 1), (2, 1)]:
+            flags = ["--seeds", "1", "--fresh"]
+            code, output, calls = self.run_with({"1": verdict}, *flags, row="le*", suite="scorecard-clean")
+            self.assertEqual((code, len(calls), "--bug" in calls[0]), (expected, 1, False), output)
+
+    def control(self, row, version, script):
+        for program in ["etcd", "nats-server"]:
+            (self.folder / program).write_text(f"#!/bin/sh\necho '{version}'")
+            (self.folder / program).chmod(0o755)
+        code, _, calls = self.run_with(script, "--fresh", row=row, suite="controls")
+        return code, "--known-bug" in calls[0]
+
+    def test_verdict_of_a_control_depends_on_the_version(self):
+        nats, etcd = "nats-conditional-writes", "etcd-linearizable-reads"
+        for row, version, verdict, tolerates in [
+            (nats, "nats-server: v2.9.10", 1, False),
+            (nats, "nats-server: v2.9.21", 0, False),
+            (nats, "", 0, True),
+            (etcd, "etcd Version: 3.4.16", 0, False),
+            (etcd, "etcd Version: 3.4.23", 0, True),
+            (etcd, "etcd Version: 3.5.30", 0, False),
+            ("etcd-serializable-reads", "etcd Version: 3.5.30", 1, False),
+        ]:
+            results = [self.control(row, version, {"1": it}) for it in (verdict, 1 - verdict)]
+            self.assertEqual(results, [(0, tolerates), (1, tolerates)], (row, version))
+
+    def test_outage_passes_only_the_control_that_looks_for_it(self):
+        for row, anomaly, code in [
+            ("nats-streams-lazy-sync", "no-recovery", 0),
+            ("nats-streams-lazy-sync", "crash", 1),
+            ("etcd-serializable-reads", "no-recovery", 1),
+            ("postgres-one-node", "no-recovery", 1),
+        ]:
+            script = {"1": 1, "run": {"violation": None, "findings": [{"signature": anomaly}]}}
+            self.assertEqual(self.control(row, "", script)[0], code, (row, anomaly))
+
+    def test_bugs_of_controls_name_existing_rows(self):
+        table = tomllib.loads(SCRIPT.with_name("bugs").joinpath("controls.toml").read_text())
+        self.assertLessEqual({row for bug in table["bug"] for row in bug["rows"]}, set(table["row"]))
 
     def test_a_larger_budget_resumes_the_hunts_without_a_finding(self):
         self.run_with(FOUND, "--only", "affected")
@@ -271,7 +328,8 @@ class RealBugs(unittest.TestCase):
         page = self.folder / "page.md"
         page.write_text(SCRIPT.parents[1].joinpath("docs/evidence.md").read_text().replace("tuning |", "stale |"))
         paths = ["--workloads", self.folder / "workloads", "--out", self.folder / "out"]
-        done = subprocess.run([SCRIPT, "--report", "--publish", page, *paths], capture_output=True, text=True)
+        command = [SCRIPT, "published", "--report", "--publish", page, *paths]
+        done = subprocess.run(command, capture_output=True, text=True)
         text = page.read_text()
         self.assertEqual(done.returncode, 2, done.stderr)
         self.assertRegex(text, r"\[nats-cas\]\S+ \| tuning \| nats 1, `nats` \| 2 of 3 \|")

@@ -73,9 +73,8 @@ class Nightly(unittest.TestCase):
         self.assertIn("book", calls)
 
     def test_flags_reach_their_jobs(self):
-        _, _, calls = self.nightly("--bug-runs", "3", "scorecard-clean", "--clean-runs", "4")
-        self.assertIn("--seeds 3 --first-seed 7", calls)
-        self.assertIn("--clean-runs 4 --first-seed 507", calls)
+        _, _, calls = self.nightly("--bug-runs", "3", "scorecard-clean")
+        self.assertIn("score scorecard-clean --seeds 3 --first-seed 7", calls)
 
     def test_hunts_for_known_bugs_share_one_method(self):
         _, _, calls = self.nightly("--hunt", "70", "hunt-planted", "hunt-raft", "published")
