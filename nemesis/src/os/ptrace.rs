@@ -152,7 +152,8 @@ pub fn mapped_code(process: impl std::fmt::Display) -> Vec<Mapping> {
     let maps = std::fs::read_to_string(format!("/proc/{process}/maps")).unwrap_or_default();
     let hex = |text| u64::from_str_radix(text, 16).ok();
     let parse = |line| {
-        let [addresses, "r-xp", offset, _, inode, path] = Vec::from_iter(str::splitn(line, 6, ' '))[..]
+        let [addresses, "r-xp" | "rwxp", offset, _, inode, path] =
+            Vec::from_iter(str::splitn(line, 6, ' '))[..]
         else {
             return None;
         };

@@ -85,6 +85,15 @@ impl<'a> Elf<'a> {
         })
     }
 
+    /// The address of a symbol whose name ends like this.
+    pub(super) fn symbol_ending_in(&self, suffix: &str) -> Option<u64> {
+        let mut named = self
+            .0
+            .symbols()
+            .filter(|it| it.name().is_ok_and(|name| name.ends_with(suffix)));
+        named.next().map(|it| it.address())
+    }
+
     /// The files that may hold the debug information that was stripped from this one, which is at `path`.
     pub(super) fn debug_files(&self, path: &Path) -> impl Iterator<Item = PathBuf> {
         let by_id = self.0.build_id().ok().flatten().and_then(<[u8]>::split_first);

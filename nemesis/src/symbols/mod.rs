@@ -16,7 +16,7 @@ pub use elf::Elf;
 use go::LineTable;
 use names::frame_name;
 pub use names::{base_name, is_python, is_runtime, is_standard, is_tool};
-pub(crate) use names::{demangle, is_shell, is_standard_symbol};
+pub(crate) use names::{demangle, impl_module, is_rust, is_shell, is_standard_symbol, plain_name};
 
 type Dwarf<'a> = addr2line::Context<EndianSlice<'a, LittleEndian>>;
 
@@ -96,6 +96,11 @@ impl<'a> Symbols<'a> {
     /// for a Go program, which keeps all names in its line table.
     pub(crate) fn is_stripped(&self) -> bool {
         self.go.is_none() && self.debug.is_stripped()
+    }
+
+    /// The addresses between two symbols, whose names may have a prefix. Empty if the second is missing.
+    pub(crate) fn range_between(&self, start: &str, end: &str) -> Range<u64> {
+        self.debug.symbol_ending_in(start).unwrap_or(0)..self.debug.symbol_ending_in(end).unwrap_or(0)
     }
 
     /// All functions that have a name.

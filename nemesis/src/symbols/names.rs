@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use cpp_demangle::DemangleOptions;
-use regex_lite::Regex;
+use regex_lite::{Captures, Regex};
 
 static RUNTIME_MODULE: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"^(ld|libc|libm|libdl|librt|libpthread|libstdc\+\+|libc\+\+|libgcc_s|libffi)[-.]")
@@ -23,6 +23,9 @@ static SHELL: LazyLock<Regex> = LazyLock::new(|| {
 static INTERPRETER: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"^(beam.smp|bun|deno|dotnet|java|lua(jit)?|node(js)?|perl|php|pypy|ruby|tclsh)[\d.]*$")
 });
+static LEGACY_IMPL: LazyLock<Regex> = LazyLock::new(|| pattern(r"^[\w:]+::<impl (?:(.+?) for )?(.+)>::"));
+static CLOSURE: LazyLock<Regex> = LazyLock::new(|| pattern(r"\{\{closure\}\}|\{closure#\d+\}"));
+static V0_IMPL: LazyLock<Regex> = LazyLock::new(|| pattern(r"^_R(?:I|N[a-zA-Z])*[MX](?:s[0-9a-zA-Z]*_)?"));
 
 fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("a valid pattern")
@@ -76,13 +79,54 @@ pub(crate) fn is_standard_symbol(mangled: &str, name: &str, file: Option<&str>) 
 
 /// Whether a mangled name comes from Rust. Rust's legacy mangling starts with `_ZN` like that of C++, but ends with
 /// `17h` and a hash.
-fn is_rust(mangled: &str) -> bool {
+pub(crate) fn is_rust(mangled: &str) -> bool {
     mangled.starts_with("_R") || mangled.starts_with("_ZN") && mangled.contains("17h")
 }
 
 /// The name of a function of Rust or C++, without its hash and its parameters. Other names stay as they are.
 pub(crate) fn demangle(name: &str) -> String {
     demangle_with(name, DemangleOptions::new().no_params().no_return_type())
+}
+
+/// Reduces a Rust function's name, or a pattern, to what the legacy and the v0 mangling have in common. For example,
+/// `store::Log<T>::append::{{closure}}` and `<store::Log<u8>>::append::{closure#0}` both become
+/// `store::Log::append::{closure}`.
+pub(crate) fn plain_name(name: &str) -> String {
+    let name = LEGACY_IMPL.replace(name, |parts: &Captures<'_>| match parts.get(1) {
+        Some(implemented) => format!("<{} as {}>::", &parts[2], implemented.as_str()),
+        None => format!("<{}>::", &parts[2]),
+    });
+    let (mut plain, mut depth) = (String::new(), 0);
+    for letter in CLOSURE
+        .replace_all(&name, "{closure}")
+        .replace("->", "")
+        .replace("::<", "<")
+        .chars()
+    {
+        match letter {
+            // Generic arguments follow a name. Other brackets only enclose a type.
+            '<' if depth > 0 || plain.ends_with(|it: char| it.is_alphanumeric() || it == '_') => depth += 1,
+            '>' if depth > 0 => depth -= 1,
+            '<' | '>' => {}
+            _ => plain.extend((depth == 0).then_some(letter)),
+        }
+    }
+    plain
+}
+
+/// The module whose `impl` block holds a Rust method, if the demangled name starts with it (legacy) or omits it (v0).
+pub(crate) fn impl_module(mangled: &str) -> Option<String> {
+    let Some(prefix) = V0_IMPL.find(mangled) else {
+        return Some(demangle(mangled).split_once("::<impl ")?.0.to_owned());
+    };
+    // The module's path comes next, and is the shortest text that demangles.
+    let rest = &mangled[prefix.end()..];
+    (1..rest.len()).find_map(|end| {
+        Some(format!(
+            "{:#}",
+            rustc_demangle::try_demangle(&format!("_R{}", rest.get(..end)?)).ok()?
+        ))
+    })
 }
 
 /// Like [`demangle`], but a C++ template keeps its return type, as in binutils. The signatures of users' known bugs
@@ -122,6 +166,32 @@ mod tests {
             ("runtime.gcStart", "runtime.gcStart", true),
         ] {
             assert_eq!(is_standard_symbol(mangled, name, None), is_standard, "{name}");
+        }
+    }
+
+    #[test]
+    fn both_rust_manglings_give_one_plain_name() {
+        for (legacy, v0, plain) in [
+            ("a::Log::put", "<a::Log>::put", "a::Log::put"),
+            (
+                "a::Log<T>::put",
+                "<a::Log<fn() -> <u8 as a::T>::X>>::put::<u8>",
+                "a::Log::put",
+            ),
+            ("a::f::{{closure}}", "a::f::<u8>::{closure#1}", "a::f::{closure}"),
+            (
+                "<a::Log<K> as a::Get<K>>::get",
+                "<a::Log<u8> as a::Get<u8>>::get",
+                "a::Log as a::Get::get",
+            ),
+            ("a::b::<impl a::Log<T>>::put", "<a::Log<u8>>::put", "a::Log::put"),
+            (
+                "a::b::<impl a::Get for a::Log>::get",
+                "<a::Log as a::Get>::get",
+                "a::Log as a::Get::get",
+            ),
+        ] {
+            assert_eq!([plain_name(legacy), plain_name(v0)], [plain, plain]);
         }
     }
 

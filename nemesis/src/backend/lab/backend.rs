@@ -302,7 +302,9 @@ impl Backend for LabBackend {
     fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<Latch>) -> Result<DiskTrap, BackendError> {
         if matches!(latch.point, HoldPoint::EachFunction | HoldPoint::Function { .. }) {
             let tracer = self.lab.machine(node)?.tracer.as_ref();
-            return Ok(tracer.map_or_else(|| DiskTrap::new(|| ()), |tracer| tracer.watch(latch)));
+            let watch = tracer.map_or_else(|| Ok(DiskTrap::new(|| ())), |tracer| tracer.watch(latch));
+            let what = format!("tracing {node}");
+            return watch.map_err(|message| BackendError::Refused { what, message });
         }
         let HoldPoint::Connection {
             to: Target::Named(receivers),

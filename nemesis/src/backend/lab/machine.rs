@@ -152,6 +152,11 @@ impl Machine {
         if matches!(*process, Process::Alive(_)) {
             return Ok(());
         }
+        // After a restart, the system might show a loss of data that only the tracer has caused.
+        if matches!(*process, Process::Dead { asked: false, .. }) && self.was_killed_by_tracer() {
+            let why = "it stopped at a breakpoint that Ordeal could not remove; do not trace this program's `functions`";
+            return Err(self.not_started(&self.launches()[0], &std::io::Error::other(why)));
+        }
         mark_restart(&self.spec.log);
         self.initialise(spawner)?;
         *self.asked.lock() = false;
@@ -182,6 +187,10 @@ impl Machine {
         waiting
             .map(drop)
             .map_err(BackendError::system(format!("watching node {}", self.spec.id)))
+    }
+
+    fn was_killed_by_tracer(&self) -> bool {
+        self.tracer.as_ref().is_some_and(|it| it.has_killed())
     }
 
     pub(super) fn commands(&self) -> &Commands {

@@ -15,13 +15,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
+use std::os::unix::thread::JoinHandleExt;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use nix::libc;
+use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 use nix::unistd::{Pid, getpid};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::backend::DiskTrap;
 use crate::backend::latch::Latch;
@@ -37,6 +41,9 @@ const OPTIONS: libc::c_int = libc::PTRACE_O_EXITKILL
     | libc::PTRACE_O_TRACEFORK
     | libc::PTRACE_O_TRACEVFORK
     | libc::PTRACE_O_TRACEEXEC;
+
+/// The signal that interrupts the wait of a tracing thread.
+const WAKE: Signal = Signal::SIGURG;
 
 /// The tracer of one node, across its restarts.
 #[derive(Debug)]
@@ -58,6 +65,45 @@ struct State {
     paused: BTreeSet<Tracee>,
     /// The reason why tracing could not start, if the node runs untraced.
     refusal: Option<String>,
+    /// The threads that trace the node, one for each of its commands.
+    threads: Vec<JoinHandle<io::Result<()>>>,
+    /// The last error in setting a breakpoint.
+    failed_write: Option<io::Error>,
+    /// Whether the tracer has killed the node at a breakpoint that it could not remove.
+    has_killed: bool,
+}
+
+impl State {
+    /// Sets the breakpoints that new latches need, in the processes that the calling thread traces.
+    fn refresh(&mut self) {
+        let is_due = |it: &&mut Process| it.is_stale && it.tracer == thread::current().id();
+        for process in self.processes.values_mut().filter(is_due) {
+            process.is_stale = false;
+            let written = process.set_breakpoints(|name| self.latches.iter().any(|it| is_watched(it, name)));
+            self.failed_write = written.err().or(self.failed_write.take());
+        }
+    }
+
+    /// Interrupts the wait of each tracing thread that has breakpoints to set. Returns false if there is none.
+    fn wake_threads(&self) -> bool {
+        let is_due = |id| self.processes.values().any(|it| it.is_stale && it.tracer == id);
+        let due = self
+            .threads
+            .iter()
+            .filter(|it| !it.is_finished() && is_due(it.thread().id()));
+        // SAFETY: a thread's id stays valid for as long as its handle exists.
+        let wake =
+            |it: &&JoinHandle<_>| unsafe { libc::pthread_kill(it.as_pthread_t() as _, WAKE as _) } == 0;
+        due.filter(wake).count() > 0
+    }
+
+    /// An error if a breakpoint could not be set, so that a function may run unseen.
+    fn check_writes(&self) -> Result<(), String> {
+        let describe = |error| {
+            format!("cannot write a breakpoint to the program's code through /proc/PID/mem ({error})")
+        };
+        self.failed_write.as_ref().map(describe).map_or(Ok(()), Err)
+    }
 }
 
 impl Tracer {
@@ -70,6 +116,10 @@ impl Tracer {
     /// tracer reaps that process, and sends its exit status on the returned channel. If the channel closes without a
     /// status, the process was not traced, and the caller must reap it.
     pub(super) fn follow(self: &Arc<Self>, command: &mut Command) -> io::Result<Receiver<ExitStatus>> {
+        extern "C" fn interrupt(_: libc::c_int) {}
+        let action = SigAction::new(SigHandler::Handler(interrupt), SaFlags::empty(), SigSet::empty());
+        // SAFETY: the handler does nothing.
+        unsafe { sigaction(WAKE, &action) }?;
         let (mut ours, theirs) = UnixStream::pair()?;
         let await_tracer = move || {
             (&theirs).write_all(&getpid().as_raw().to_ne_bytes())?;
@@ -79,6 +129,7 @@ impl Tracer {
         unsafe { command.pre_exec(await_tracer) };
         let (tracer, (exit, status)) = (Arc::clone(self), channel());
         let trace = move || -> io::Result<()> {
+            SigSet::from(WAKE).thread_unblock()?;
             let mut id = [0; 4];
             ours.read_exact(&mut id)?;
             let child = Tracee(i32::from_ne_bytes(id));
@@ -98,22 +149,34 @@ impl Tracer {
             }
             Ok(())
         };
-        std::thread::Builder::new()
-            .name("lab-tracer".into())
-            .spawn(trace)?;
+        let thread = thread::Builder::new().name("lab-tracer".into()).spawn(trace)?;
+        let mut state = self.state.lock();
+        state.threads.retain(|it| !it.is_finished());
+        state.threads.push(thread);
+        state.has_killed = false;
         Ok(status)
     }
 
     /// Sets the breakpoints that `latch` needs, and lets it catch a thread that enters one of its functions, until the
     /// returned guard is dropped.
-    pub(super) fn watch(self: &Arc<Self>, latch: &Arc<Latch>) -> DiskTrap {
+    pub(super) fn watch(self: &Arc<Self>, latch: &Arc<Latch>) -> Result<DiskTrap, String> {
         let mut state = self.state.lock();
         state.latches.push(Arc::clone(latch));
-        for process in state.processes.values() {
-            process.set_breakpoints(|name| is_watched(latch, name));
+        state.processes.values_mut().for_each(|it| it.is_stale = true);
+        // Repeat the signal, because it is lost if it arrives just before a thread starts to wait.
+        while state.wake_threads() {
+            MutexGuard::unlocked(&mut state, || thread::sleep(Duration::from_micros(100)));
         }
+        let written = state.check_writes();
+        drop(state);
         let (tracer, latch) = (Arc::clone(self), Arc::clone(latch));
-        DiskTrap::new(move || tracer.state.lock().latches.retain(|it| !Arc::ptr_eq(it, &latch)))
+        let trap = DiskTrap::new(move || tracer.state.lock().latches.retain(|it| !Arc::ptr_eq(it, &latch)));
+        written.map(|()| trap)
+    }
+
+    /// Whether the tracer has killed the node since its last start, at a breakpoint that it could not remove.
+    pub(super) fn has_killed(&self) -> bool {
+        self.state.lock().has_killed
     }
 
     /// Releases this node's held threads, because a thread cannot handle a signal while the tracer keeps it stopped.
@@ -142,6 +205,7 @@ pub(super) fn functions<'a>(
     let (mut all, mut reasons) = (BTreeMap::new(), BTreeSet::new());
     for tracer in tracers {
         let state = tracer.state.lock();
+        state.check_writes()?;
         for (name, (function, has_run)) in &state.functions {
             all.entry(name.clone())
                 .or_insert_with(|| (function.clone(), false))

@@ -66,8 +66,14 @@ impl Module {
             points: BTreeMap::new(),
             is_stripped: symbols.is_stripped(),
         };
-        for symbol in symbols.functions() {
-            let function = pattern.and_then(|pattern| matching(symbols, &symbol, pattern));
+        let plain = symbols::plain_name(pattern.unwrap_or_default());
+        // These FIPS modules hash their own code, and abort the program if a breakpoint has changed it.
+        let boring = symbols.range_between("BORINGSSL_bcm_text_start", "BORINGSSL_bcm_text_end");
+        let is_hashed = |it: &Symbol<'_>| {
+            it.mangled.starts_with("crypto/internal/fips140") || boring.contains(&it.address)
+        };
+        for symbol in symbols.functions().filter(|it| !is_hashed(it)) {
+            let function = pattern.and_then(|pattern| matching(symbols, &symbol, pattern, &plain));
             if function.is_some() || symbol.mangled == LOADER_HOOK {
                 module.add(symbols, &symbol, function);
             }
@@ -95,12 +101,14 @@ impl Module {
     }
 }
 
-/// Returns the function that `symbol` names, if it matches `pattern` and is not part of a standard library.
-fn matching(symbols: &Symbols<'_>, symbol: &Symbol<'_>, pattern: &str) -> Option<Function> {
+/// Returns the function that `symbol` names, if it matches `pattern` and is not part of a standard library. `plain` is
+/// the pattern for Rust, which must select the same functions in both manglings.
+fn matching(symbols: &Symbols<'_>, symbol: &Symbol<'_>, pattern: &str, plain: &str) -> Option<Function> {
     // A pattern with `::` is meant for a function's name and not its source file, and mangling keeps each word of a
     // name. So a symbol that lacks one of the pattern's words cannot match. That rules out most symbols without
     // demangling them or reading their debug information.
-    let mut words = pattern.split(|c: char| !c.is_ascii_alphabetic());
+    let mut words =
+        (plain.split(|c: char| !c.is_ascii_alphabetic())).filter(|it| !["as", "closure"].contains(it));
     let is_unrelated = pattern.contains("::") && !words.all(|word| symbol.mangled.contains(word));
     // A compiler may move the rarely run part of a function to a `.cold` symbol, which is not an entry to it.
     if is_unrelated || !symbol.is_go && symbol.mangled.contains(".cold") {
@@ -115,7 +123,13 @@ fn matching(symbols: &Symbols<'_>, symbol: &Symbol<'_>, pattern: &str) -> Option
         .map(|it| (it.file, it.line))
         .unzip();
     let function = Function { name, file, line };
-    (function.matches(pattern)
-        && !symbols::is_standard_symbol(symbol.mangled, &function.name, function.file.as_deref()))
-    .then_some(function)
+    let (mut compared, mut pattern) = (function.clone(), pattern);
+    if symbols::is_rust(symbol.mangled) {
+        (compared.name, pattern) = (symbols::plain_name(&function.name), plain);
+    }
+    let is_standard = symbols::is_standard_symbol(symbol.mangled, &compared.name, function.file.as_deref());
+    if let Some(module) = symbols::impl_module(symbol.mangled).filter(|_| !compared.matches(pattern)) {
+        compared.name = format!("{module}::");
+    }
+    (compared.matches(pattern) && !is_standard).then_some(function)
 }

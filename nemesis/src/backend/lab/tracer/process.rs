@@ -1,13 +1,17 @@
 //! The breakpoints in the memory of one traced process.
 
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::{self, ThreadId};
 
 use nix::unistd::Pid;
 
 use super::points::{BREAKPOINT, Module, Point};
 use crate::fault::function::Function;
+use crate::os::process_tree::ThreadIds;
 use crate::os::ptrace::{Mapping, mapped_code};
 use crate::symbols;
 
@@ -16,31 +20,56 @@ use crate::symbols;
 pub(super) struct Process {
     /// Its id in our pid namespace.
     pub(super) id: i32,
+    /// The thread that traces it. Since Linux 7.1, no other may write to its code.
+    pub(super) tracer: ThreadId,
+    /// Whether a new latch waits for that thread to set its breakpoints.
+    pub(super) is_stale: bool,
+    shown: Pid,
     program: String,
+    /// What the kernel passed to `exec`, which has random addresses and is inherited by a fork.
+    auxv: Vec<u8>,
     memory: File,
     modules: Vec<(Mapping, Arc<Module>)>,
 }
 
+fn open_memory(thread: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).open(thread.join("mem"))
+}
+
 impl Process {
-    /// Opens the process's memory, and finds the places for breakpoints in the files that it has mapped. `shown` is the
-    /// id under which `/proc` lists one of its threads. Returns `None` if the process has exited.
-    pub(super) fn read(shown: Pid, id: i32, pattern: &str) -> Option<Self> {
-        let memory = File::options()
-            .read(true)
-            .write(true)
-            .open(format!("/proc/{shown}/mem"));
-        let program = fs::read_link(format!("/proc/{shown}/exe")).ok()?;
+    /// Opens the memory of a thread's process, and finds the places for breakpoints in the files that it has mapped.
+    /// Returns `None` if the process has exited.
+    pub(super) fn read(ids: &ThreadIds, pattern: &str) -> Option<Self> {
+        let folder = PathBuf::from(format!("/proc/{}", ids.shown_thread));
+        let program = fs::read_link(folder.join("exe")).ok()?;
         let mut process = Self {
-            id,
+            id: ids.process.as_raw(),
+            tracer: thread::current().id(),
+            is_stale: false,
+            shown: ids.shown_process,
             program: program.to_string_lossy().into_owned(),
-            memory: memory.ok()?,
+            auxv: fs::read(folder.join("auxv")).ok()?,
+            memory: open_memory(&folder).ok()?,
             modules: Vec::new(),
         };
         if !process.runs_a_script() {
             let with_points = |mapping: Mapping| (mapping.clone(), Module::of(&mapping, pattern));
-            process.modules = mapped_code(shown).into_iter().map(with_points).collect();
+            process.modules = mapped_code(ids.shown_thread)
+                .into_iter()
+                .map(with_points)
+                .collect();
         }
         Some(process)
+    }
+
+    /// Keeps the points of `other`, if that is the same process earlier on, or is related to it by forks. Code may still
+    /// hold breakpoints after it was moved to anonymous memory, when `/proc` no longer shows its file.
+    pub(super) fn inherit(&mut self, other: &Self) {
+        for (mapping, module) in other.modules.iter().filter(|_| other.auxv == self.auxv) {
+            if !module.points.is_empty() && self.modules.iter().all(|(own, _)| own != mapping) {
+                self.modules.push((mapping.clone(), Arc::clone(module)));
+            }
+        }
     }
 
     fn runs_a_script(&self) -> bool {
@@ -86,34 +115,43 @@ impl Process {
     }
 
     pub(super) fn point_at(&self, address: u64) -> Option<&Point> {
-        let (mapping, module) = self
+        let around = self
             .modules
             .iter()
-            .find(|(it, _)| it.addresses.contains(&address))?;
-        module
-            .points
-            .get(&(address - mapping.addresses.start + mapping.offset))
+            .filter(|(it, _)| it.addresses.contains(&address));
+        let mut points =
+            around.map(|(it, module)| module.points.get(&(address - it.addresses.start + it.offset)));
+        points.find_map(|point| point)
+    }
+
+    /// Whether the breakpoint at `address` came from one of the points, with code that the program has copied.
+    pub(super) fn has_copied_point(&self, address: u64) -> bool {
+        let code = self.word_at(address).map(u64::to_le_bytes);
+        let mut points = self.points().filter(|(_, point)| !point.functions.is_empty());
+        code.is_some_and(|code| points.any(|(_, point)| point.code[1..] == code[1..]))
     }
 
     /// Sets the breakpoints of the functions whose names are `wanted`, and the one in the dynamic loader's hook, which
     /// reports newly loaded libraries.
-    pub(super) fn set_breakpoints(&self, wanted: impl Fn(&str) -> bool) {
+    pub(super) fn set_breakpoints(&self, wanted: impl Fn(&str) -> bool) -> io::Result<()> {
         for (address, point) in self.points() {
             if point.functions.is_empty() || point.functions.iter().any(|it| wanted(&it.name)) {
-                self.set_breakpoint(address, point);
+                self.set_breakpoint(address, point)?;
             }
         }
+        Ok(())
     }
 
     /// Writes a breakpoint at `address`, unless the memory no longer holds the point's code, as after a library was
     /// unloaded.
-    fn set_breakpoint(&self, address: u64, point: &Point) {
+    fn set_breakpoint(&self, address: u64, point: &Point) -> io::Result<()> {
         let is_intact = |word: u64| {
             let mut pairs = word.to_le_bytes().into_iter().zip(point.code);
             pairs.all(|(now, original)| now == original || now == BREAKPOINT)
         };
-        if self.word_at(address).is_some_and(is_intact) {
-            self.write(address, BREAKPOINT);
+        match self.word_at(address).is_some_and(is_intact) {
+            true => self.write(address, BREAKPOINT),
+            false => Ok(()),
         }
     }
 
@@ -123,8 +161,20 @@ impl Process {
         Some(u64::from_le_bytes(bytes))
     }
 
-    /// Writes one byte to the process's memory. Errors are ignored, because a process that has exited needs no change.
-    pub(super) fn write(&self, address: u64, byte: u8) {
-        let _ = self.memory.write_at(&[byte], address);
+    /// Writes one byte of code. It is no error if the process has exited or has unmapped that code.
+    pub(super) fn write(&self, address: u64, byte: u8) -> io::Result<()> {
+        let write = |memory: &File| memory.write_at(&[byte], address);
+        let Err(error) = write(&self.memory) else {
+            return Ok(());
+        };
+        // The kernel also requires that the thread through which the memory was opened is still alive.
+        let threads = fs::read_dir(format!("/proc/{}/task", self.shown))
+            .into_iter()
+            .flatten();
+        let mut memories = threads.flatten().flat_map(|thread| open_memory(&thread.path()));
+        match memories.any(|memory| write(&memory).is_ok()) || self.word_at(address).is_none() {
+            true => Ok(()),
+            false => Err(error),
+        }
     }
 }

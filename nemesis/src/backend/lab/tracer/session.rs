@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::libc::{self, c_int};
+use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
@@ -80,6 +81,7 @@ impl<'a> Session<'a> {
                 None => std::thread::sleep(POLL),
             }
             self.held.retain_mut(Held::goes_on);
+            self.tracer.state.lock().refresh();
         }
     }
 
@@ -89,6 +91,9 @@ impl<'a> Session<'a> {
         let signal = libc::WSTOPSIG(status);
         match status >> 16 {
             0 if signal == libc::SIGTRAP && self.serve_breakpoint(thread).is_some() => return,
+            0 if signal == libc::SIGTRAP && self.is_stuck(thread) == Some(true) => {
+                return self.kill_node(thread);
+            }
             0 => return thread.resume(signal),
             libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => {
                 self.tracer.state.lock().paused.insert(thread);
@@ -132,8 +137,9 @@ impl<'a> Session<'a> {
     /// latch watches.
     fn load(&self, thread: Tracee) -> Option<()> {
         let ids = process_of(Pid::from_raw(thread.0))?;
-        let process = Process::read(ids.shown_thread, ids.process.as_raw(), &self.tracer.pattern)?;
+        let mut process = Process::read(&ids, &self.tracer.pattern)?;
         let state = &mut *self.tracer.state.lock();
+        state.processes.values().for_each(|other| process.inherit(other));
         for function in process.functions() {
             if !state.functions.contains_key(&function.name) {
                 state
@@ -141,16 +147,17 @@ impl<'a> Session<'a> {
                     .insert(function.name.clone(), (function.clone(), false));
             }
         }
-        process.set_breakpoints(|name| {
+        let written = process.set_breakpoints(|name| {
             let has_run = state.functions[name].1;
             !has_run || state.latches.iter().any(|latch| is_watched(latch, name))
         });
+        state.failed_write = written.err().or(state.failed_write.take());
         state.processes.insert(ids.shown_process, process);
         Some(())
     }
 
-    /// Handles a SIGTRAP from one of the tracer's breakpoints. Returns `None` if the signal has another cause, and so
-    /// must be delivered to the program.
+    /// Handles a SIGTRAP from one of the tracer's breakpoints. Returns `None` if the signal has another cause, or
+    /// if the breakpoint cannot be removed.
     fn serve_breakpoint(&mut self, thread: Tracee) -> Option<()> {
         let mut registers = thread.registers().filter(|_| thread.has_signal_from_kernel())?;
         let (address, id) = (registers[RIP].checked_sub(1)?, self.process_of(thread)?);
@@ -199,7 +206,7 @@ impl<'a> Session<'a> {
         let must_stop = match stays {
             true => pass_stack_check(&mut registers, address, point, own.is_some())?,
             false => {
-                process.write(address, point.code[0]);
+                process.write(address, point.code[0]).ok()?;
                 registers[RIP] = address;
                 true
             }
@@ -210,6 +217,29 @@ impl<'a> Session<'a> {
             None => thread.resume(0),
         }
         Some(())
+    }
+
+    /// Whether a SIGTRAP that could not be handled comes from one of the tracer's breakpoints: in memory that the tracer
+    /// cannot read or write, or in a copy of the code at another address.
+    fn is_stuck(&mut self, thread: Tracee) -> Option<bool> {
+        let registers = thread.registers().filter(|_| thread.has_signal_from_kernel())?;
+        let (address, id) = (registers[RIP].checked_sub(1)?, self.process_of(thread));
+        let processes = &self.tracer.state.lock().processes;
+        Some(match id.and_then(|id| processes.get(&id)) {
+            Some(process) => process.point_at(address).is_some() || process.has_copied_point(address),
+            None => processes.values().any(|it| it.point_at(address).is_some()),
+        })
+    }
+
+    /// Kills all processes of the node, because `stuck` cannot continue. The loss of one process alone would look like a
+    /// bug of the system under test.
+    fn kill_node(&self, stuck: Tracee) {
+        let mut state = self.tracer.state.lock();
+        state.has_killed = true;
+        for id in state.processes.values().map(|it| it.id).chain([stuck.0]) {
+            // It may have exited already.
+            let _ = kill(Pid::from_raw(id), Signal::SIGKILL);
+        }
     }
 }
 

@@ -14,7 +14,7 @@ struct Traced {
     child: Child,
     output: Lines<BufReader<ChildStdout>>,
     exit: Receiver<ExitStatus>,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 fn shell(dir: &Path, script: &str) -> Command {
@@ -27,7 +27,7 @@ fn until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(120);
     while !done() {
         assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(2));
+        thread::sleep(Duration::from_millis(2));
     }
 }
 
@@ -52,7 +52,7 @@ impl Traced {
             child,
             output,
             exit,
-            _folder: folder,
+            folder,
         }
     }
 
@@ -78,13 +78,8 @@ impl Traced {
     fn check_overtaking(mut self, name: &str, place: Option<&str>) {
         assert_eq!(self.line(), "ready");
         assert_eq!(self.has_run(name), Some(false), "{:?}", self.functions());
-        let latch = Latch::new(
-            HoldPoint::Function {
-                name: name.to_owned(),
-            },
-            false,
-        );
-        let _watch = self.tracer.watch(&latch);
+        let latch = latch_of(name);
+        let _watch = self.tracer.watch(&latch).unwrap();
         self.send();
         until("the hold", || latch.caught.get().is_some());
         let function = latch.caught.get().unwrap().function.as_ref().unwrap();
@@ -140,7 +135,7 @@ fn c_thread_is_held_in_a_program_or_a_library_behind_a_wrapper() {
 fn rust_thread_is_held_without_debug_information() {
     let source = r#"fn main() {
     println!("ready");
-    for (call, _) in (1..).zip(std::io::stdin().lines()) { std::thread::spawn(move || append(call)); }
+    for (call, _) in (1..).zip(std::io::stdin().lines()) { thread::spawn(move || append(call)); }
 }
 #[inline(never)] fn append(call: u32) { println!("{call}") }"#;
     Traced::start(
@@ -188,6 +183,196 @@ int main(void) { int status; if (!fork()) return store_code(); wait(&status); re
     assert_eq!(traced.finish().code(), Some(14));
 }
 
+/// `main` calls `PREPARE` and loads a library. Then a forked child and the parent each call a function for the first time.
+const SELF_MODIFYING: &str = r#"#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+extern char _init, etext;
+static char *text;
+static long size;
+int store_child(void) { return 3; }
+int store_parent(void) { return 4; }
+static int (*in_child)(void) = store_child;
+static void replace(char *copy) { if (mremap(copy, size, size, MREMAP_MAYMOVE | MREMAP_FIXED, text) != text) _exit(99); }
+static char *copy(int flags, int file) {
+    char *copy = memcpy(mmap(0, size, PROT_READ | PROT_WRITE, flags, file, 0), text, size);
+    if (mprotect(copy, size, PROT_READ | PROT_EXEC)) _exit(99);
+    return copy;
+}
+void anonymous(void) { replace(copy(MAP_PRIVATE | MAP_ANONYMOUS, -1)); }
+void writable(void) { if (mprotect(text, size, PROT_READ | PROT_WRITE | PROT_EXEC)) _exit(99); }
+void shared(void) { int file = memfd_create("code", 0); ftruncate(file, size); replace(copy(MAP_SHARED, file)); }
+void elsewhere(void) { in_child = (void *)(copy(MAP_PRIVATE | MAP_ANONYMOUS, -1) + ((char *)store_child - text)); }
+int main(void) {
+    text = (char *)((long)&_init & ~4095L);
+    size = (&etext - text + 4095) & ~4095L;
+    PREPARE();
+    dlopen("libm.so.6", RTLD_NOW);
+    int status;
+    if (!fork()) return in_child();
+    wait(&status);
+    return WEXITSTATUS(status) + store_parent();
+}"#;
+
+fn self_modifying(prepare: &str) -> Traced {
+    let build = format!("cc -DPREPARE={prepare} a.c -ldl");
+    Traced::start(&[("a.c", SELF_MODIFYING)], &build, "./a.out; exit $?", "store_")
+}
+
+#[test]
+fn program_survives_moving_its_code_or_making_it_writable() {
+    for prepare in ["anonymous", "writable"] {
+        let traced = self_modifying(prepare);
+        let tracer = Arc::clone(&traced.tracer);
+        assert_eq!(traced.finish().code(), Some(7), "{prepare}");
+        assert!(
+            functions([&tracer].into_iter()).unwrap().iter().all(|it| it.1),
+            "{prepare}"
+        );
+    }
+}
+
+#[test]
+fn breakpoint_that_cannot_be_removed_ends_the_whole_node_and_is_reported() {
+    for prepare in ["shared", "elsewhere"] {
+        let traced = self_modifying(prepare);
+        let tracer = Arc::clone(&traced.tracer);
+        assert_eq!(traced.finish().signal(), Some(libc::SIGKILL), "{prepare}");
+        assert!(tracer.has_killed(), "{prepare}");
+    }
+}
+
+/// Makes pwrite(2) fail in the calling thread and in those that it starts, as a write to code does on a strict kernel.
+fn forbid_pwrite() {
+    let step = |code: u32, jf, k| libc::sock_filter {
+        code: code as u16,
+        jt: 0,
+        jf,
+        k,
+    };
+    let mut steps = [
+        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
+        step(libc::BPF_JMP | libc::BPF_JEQ, 1, libc::SYS_pwrite64 as u32),
+        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ERRNO | libc::EIO as u32),
+        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ALLOW),
+    ];
+    let program = libc::sock_fprog {
+        len: 4,
+        filter: steps.as_mut_ptr(),
+    };
+    nix::sys::prctl::set_no_new_privs().unwrap();
+    // SAFETY: the kernel reads `program` and its steps during the call.
+    let result = unsafe {
+        libc::prctl(
+            libc::PR_SET_SECCOMP,
+            libc::SECCOMP_MODE_FILTER,
+            &raw const program,
+        )
+    };
+    assert_eq!(result, 0);
+}
+
+fn latch_of(name: &str) -> Arc<Latch> {
+    Latch::new(
+        HoldPoint::Function {
+            name: name.to_owned(),
+        },
+        false,
+    )
+}
+
+#[test]
+fn hold_is_armed_by_the_tracing_thread() {
+    let mut traced = Traced::start(&C_FILES, "cc -pthread a.c store.c", "exec ./a.out", "store_");
+    assert_eq!(traced.line(), "ready");
+    // The first call removes the breakpoint, so the hold must set it again.
+    traced.send();
+    assert_eq!(traced.line(), "1");
+    let (latch, tracer) = (latch_of("store_append"), &traced.tracer);
+    let arm = || {
+        forbid_pwrite();
+        tracer.watch(&latch).unwrap()
+    };
+    let _watch = thread::scope(|scope| scope.spawn(arm).join().unwrap());
+    traced.send();
+    until("the hold", || latch.caught.get().is_some());
+    latch.release();
+    assert_eq!(traced.finish().code(), Some(0));
+}
+
+#[test]
+fn failed_write_of_a_breakpoint_is_reported() {
+    let built = Traced::start(&C_FILES, "cc -pthread a.c store.c", "true", "store_");
+    let run = format!("exec {}/a.out", built.folder.path().display());
+    let start = || {
+        forbid_pwrite();
+        Traced::start(&[], "true", &run, "store_")
+    };
+    let mut traced = thread::scope(|scope| scope.spawn(start).join().unwrap());
+    assert_eq!(traced.line(), "ready");
+    let refused = traced.tracer.watch(&latch_of("store_append")).err();
+    for why in [refused, traced.functions().err()] {
+        assert!(
+            why.as_ref()
+                .is_some_and(|it| it.contains("cannot write a breakpoint")),
+            "{why:?}"
+        );
+    }
+    assert_eq!(traced.finish().code(), Some(0));
+}
+
+#[test]
+fn pattern_selects_the_same_functions_in_both_rust_manglings() {
+    let source = r#"pub struct Log<T>(T);
+impl<T> Log<T> { #[inline(never)] fn append(&self) { (|| ())() } }
+mod reads { impl<T> super::Log<T> { #[inline(never)] pub fn get(&self) {} } }
+fn main() { let log = Log(1_u8); log.append(); log.get(); println!("ready"); std::io::stdin().lines().count(); }"#;
+    for (pattern, expected) in [
+        (
+            "store::Log::append",
+            &["store::Log::append", "store::Log::append::{closure}"][..],
+        ),
+        (
+            "<store::Log<u8>>::append::{closure#0}",
+            &["store::Log::append::{closure}"],
+        ),
+        ("store::reads::", &["store::Log::get"]),
+    ] {
+        // Without the flag, the compiler uses its default. Stable releases cannot ask for the legacy mangling.
+        for flags in ["", "-C symbol-mangling-version=v0"] {
+            let build = format!("rustc {flags} store.rs");
+            let mut traced = Traced::start(&[("store.rs", source)], &build, "exec ./store", pattern);
+            assert_eq!(traced.line(), "ready");
+            let found = traced.functions().unwrap().into_iter();
+            let found = Vec::from_iter(found.map(|(it, _)| crate::symbols::plain_name(&it.name)));
+            assert_eq!(found, expected, "{pattern} {flags}");
+            traced.finish();
+        }
+    }
+}
+
+/// The program stands in for Go's and BoringSSL's FIPS modules, by their symbols.
+#[test]
+fn code_of_a_fips_module_gets_no_breakpoint() {
+    let source = r#"#include <stdio.h>
+int go(void) __asm__("\"crypto/internal/fips140/sha256.block\"");
+int go(void) { return 1; }
+void BORINGSSL_bcm_text_start(void) {}
+int boring(void) { return 2; }
+void BORINGSSL_bcm_text_end(void) {}
+int other(void) { return 3; }
+int main(void) {
+    for (int (**it)(void) = (int (*[])(void)){go, boring, other, 0}; *it; it++) printf("%d", *(unsigned char *)*it == 0xcc);
+    puts("");
+}"#;
+    let mut traced = Traced::start(&[("a.c", source)], "cc a.c", "exec ./a.out", "*");
+    assert_eq!(traced.line(), "001");
+    traced.finish();
+}
+
 #[test]
 fn own_traps_and_crashes_kill_the_program_as_without_a_tracer() {
     for (body, signal) in [
@@ -197,7 +382,9 @@ fn own_traps_and_crashes_kill_the_program_as_without_a_tracer() {
     ] {
         let source = format!("#include <signal.h>\nint main(void) {{ {body} }}");
         let traced = Traced::start(&[("a.c", &source)], "cc a.c", "ulimit -c 0; exec ./a.out", "main");
+        let tracer = Arc::clone(&traced.tracer);
         assert_eq!(traced.finish().signal(), Some(signal), "{body}");
+        assert!(!tracer.has_killed(), "{body}");
     }
 }
 
@@ -210,7 +397,7 @@ fn paused_program_stays_paused_until_it_is_continued() {
     until("the pause", || traced.tracer.has_paused_thread() == Some(true));
     traced.send();
     // No event shows that a thread has not run, so wait long enough that it would have run without the pause.
-    std::thread::sleep(Duration::from_millis(200));
+    thread::sleep(Duration::from_millis(200));
     assert_eq!(traced.has_run("store_append"), Some(false));
     kill(id, Signal::SIGCONT).unwrap();
     assert_eq!(traced.line(), "1");
@@ -222,7 +409,7 @@ fn paused_program_stays_paused_until_it_is_continued() {
 fn program_dies_with_its_tracer() {
     let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
     let (id, _input) = (child.id().cast_signed(), child.stdin.take());
-    std::thread::spawn(move || Tracee(id).seize(OPTIONS))
+    thread::spawn(move || Tracee(id).seize(OPTIONS))
         .join()
         .unwrap()
         .unwrap();
