@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::tcp::{ACK, FIN, RST, SYN, Segment};
+use super::tcp::{ACK, FIN, RST, SYN, Segment, set_acknowledged};
 use crate::backend::latch::{ConnectionLatches, Latch};
 
 /// The limit on the bytes that are held for one connection. Further bytes are dropped without an acknowledgement, so
@@ -157,7 +157,10 @@ impl HeldFlows {
     }
 
     /// Examines a packet that the node `from` has just sent, which may come from the receiver of a held connection.
-    pub(super) fn observe(&mut self, from: usize, packet: &[u8]) {
+    ///
+    /// Such a packet is changed to acknowledge the held bytes too. Linux drops a segment whose acknowledgement lags by
+    /// more than a window (RFC 5961, 5.2), which would stall the direction that is not held.
+    pub(super) fn observe(&mut self, from: usize, packet: &mut [u8]) {
         let Some(segment) = self.flows.first().and_then(|_| Segment::parse(packet)) else {
             return;
         };
@@ -167,11 +170,13 @@ impl HeldFlows {
         } else if segment.flags & ACK != 0
             && let Some(flow) = self.flows.iter_mut().find(|flow| is_own(flow))
             && let Some(taken) = distance(flow.head.sequence, segment.acknowledged)
-            && (taken > 0 || !flow.is_confirmed)
         {
             flow.has_fin &= taken <= flow.bytes.len();
             flow.bytes.drain(..taken.min(flow.bytes.len()));
-            (flow.head.sequence, flow.due) = (segment.acknowledged, Instant::now());
+            if taken > 0 || !flow.is_confirmed {
+                (flow.head.sequence, flow.due) = (segment.acknowledged, Instant::now());
+            }
+            set_acknowledged(packet, flow.end());
             if !std::mem::replace(&mut flow.is_confirmed, true) {
                 self.forged.push(flow.to_sender(flow.acknowledgement()));
             }

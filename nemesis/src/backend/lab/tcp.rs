@@ -85,6 +85,15 @@ impl<'a> Segment<'a> {
     }
 }
 
+/// Replaces the acknowledgement number of a packet that [`Segment::parse`] accepts, and updates its checksum (RFC 1624).
+pub(super) fn set_acknowledged(packet: &mut [u8], acknowledged: u32) {
+    let start = usize::from(packet[0] & 0xf) * 4;
+    let (tcp, new) = (&mut packet[start..], acknowledged.to_be_bytes());
+    let removed = [16, 17, 8, 9, 10, 11].map(|at| !tcp[at]);
+    tcp[8..12].copy_from_slice(&new);
+    tcp[16..18].copy_from_slice(&checksum(&[&removed[..], &new].concat()));
+}
+
 /// The Internet checksum (RFC 1071).
 pub(super) fn checksum(bytes: &[u8]) -> [u8; 2] {
     let words =
