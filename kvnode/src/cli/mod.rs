@@ -266,6 +266,7 @@ impl NodeArgs {
             cluster_id: settings.take_or("cluster_id", self.cluster_id, "ordeal".to_owned()),
             join: settings.take_or("join", self.join, false),
             listen_host: settings.take("listen_host", self.listen_host, None),
+            forwarded_ports: std::env::var("ORDEAL_FORWARDED_PORTS").unwrap_or_default(),
             insecure: settings.take_or("insecure", self.insecure, false),
             secure: self.secure.files(&mut settings),
             heartbeat_ms: settings.take_or("heartbeat_ms", self.heartbeat_ms, 40),

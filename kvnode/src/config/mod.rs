@@ -27,6 +27,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The host to listen on, instead of the node's own in `cluster`.
     pub listen_host: Option<String>,
+    /// `MEMBER=OUTSIDE,...`: where clients outside the nodes' network reach each HTTP address. Ordeal's lab sets it.
+    pub forwarded_ports: String,
     /// Whether the node may listen on non-loopback addresses without TLS and tokens.
     pub insecure: bool,
     /// Milliseconds between heartbeats.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -93,11 +94,21 @@ pub enum ClusterFileError {
 impl ClusterFile {
     /// Writes it atomically to `folder` and returns its path.
     ///
+    /// The file gives a lab's node by its forwarded port. From the host, its address in the lab leads to the real network.
+    ///
     /// # Errors
     /// If it cannot be written.
     pub fn write(&self, folder: &Path) -> Result<PathBuf, ClusterFileError> {
         let path = folder.join(FILE_NAME);
-        let text = serde_json::to_vec_pretty(self).expect("a cluster file is plain data");
+        let mut file = self.clone();
+        for node in file.nodes.iter_mut().filter(|_| self.backend == BackendKind::Lab) {
+            // Pods have a URL of their own, and no forwarded port.
+            if node.host_url.is_some() || node.url.is_empty() {
+                node.url = node.host_url.clone().unwrap_or_default();
+                node.address = Ipv4Addr::LOCALHOST.to_string();
+            }
+        }
+        let text = serde_json::to_vec_pretty(&file).expect("a cluster file is plain data");
         let aside = folder.join(format!(".{FILE_NAME}.{}", std::process::id()));
         let write = || {
             let mut file = File::create(&aside)?;

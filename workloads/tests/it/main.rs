@@ -5,6 +5,7 @@ mod patience;
 mod program;
 mod schema;
 
+mod addresses;
 mod architecture;
 mod ci;
 mod clients;
@@ -42,6 +43,7 @@ mod rules;
 mod serve;
 mod services;
 mod shipped;
+mod side_effects;
 mod simulation;
 mod stores;
 mod storms;

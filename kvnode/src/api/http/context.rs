@@ -103,6 +103,17 @@ impl<S: Service> Ask<'_, S> {
         } else {
             "http"
         };
+        // A client that has used another address than this node's own has come through a forwarded port.
+        let host = self
+            .parts
+            .headers
+            .get(hyper::header::HOST)
+            .and_then(|host| host.to_str().ok());
+        let mut forwarded = node.config().forwarded_ports.split(',');
+        let outside = forwarded.find_map(|pair| pair.strip_prefix(&http)?.strip_prefix('='));
+        let http = outside
+            .filter(|_| host != node.http_of(node.id()).as_deref())
+            .unwrap_or(&http);
         failure.location = Some(format!("{scheme}://{http}{target}"));
         Err(failure)
     }

@@ -67,6 +67,8 @@ pub(crate) struct Machine {
     disk_spawner: Mutex<Option<Spawner>>,
     clock: Option<Clock>,
     pub(super) tracer: Option<Arc<Tracer>>,
+    /// `ADDRESS:PORT=HOST:PORT,...` for every forwarded port of the lab, so that a node can redirect clients on the host.
+    pub(super) forwarded_ports: OnceLock<String>,
     /// The identity of the program's file at the first start.
     program: OnceLock<FileIdentity>,
 }
@@ -141,6 +143,7 @@ impl Machine {
             }),
             ended: Condvar::new(),
             asked: Mutex::new(false),
+            forwarded_ports: OnceLock::new(),
             program: OnceLock::new(),
         })
     }
@@ -301,6 +304,11 @@ impl Machine {
         let first_args = (launch.first_args.as_ref()).filter(|_| self.is_new.load(Ordering::Relaxed));
         command
             .args(first_args.unwrap_or(&launch.args))
+            .envs(
+                self.forwarded_ports
+                    .get()
+                    .map(|it| ("ORDEAL_FORWARDED_PORTS", it)),
+            )
             .envs(launch.env.iter().cloned())
             .current_dir(if self.spec.runs_in_data {
                 &spec.data

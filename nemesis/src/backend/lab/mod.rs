@@ -335,12 +335,21 @@ impl Lab {
         let nodes = Vec::from_iter(machines.iter().map(|machine| machine.spec.id.clone()));
         let spawner = machine::Spawner::start(|| ())
             .map_err(system("starting the thread that launches nodes".into()))?;
-        let mut forwards = BTreeMap::new();
+        let (mut forwards, mut pairs) = (BTreeMap::new(), Vec::new());
         for (place, node) in nodes.iter().enumerate() {
             for forwarding in &machines[place].spec.forward {
                 let forward = open_forward(&handle, node, address(place), *forwarding)?;
+                pairs.push(format!(
+                    "{}:{}={}",
+                    address(place),
+                    forwarding.port,
+                    forward.host()
+                ));
                 forwards.insert((node.clone(), forwarding.port), forward);
             }
+        }
+        for machine in &machines {
+            machine.forwarded_ports.get_or_init(|| pairs.join(","));
         }
         let lab = Lab {
             inner: Arc::new(Inner {
