@@ -332,21 +332,6 @@ pub(super) enum Verb {
         /// The shell to generate it for
         shell: clap_complete::Shell,
     },
-    /// Measure the lab's overhead on this machine (use a release build)
-    #[command(after_help = "Example: nemesis bench switch")]
-    Bench {
-        /// Benchmarks to run: up-5, up-50, partition, switch, delay, disk, docker (requires a running Compose cluster), ... [default: all]
-        parts: Vec<String>,
-    },
-    /// Run one benchmark (internal)
-    #[command(hide = true)]
-    BenchPart {
-        /// Its name
-        part: String,
-    },
-    /// Act as a benchmark node (internal)
-    #[command(hide = true)]
-    BenchNode,
     /// Keep faults in place on containers or ssh hosts, and undo them when they expire (internal)
     #[command(hide = true)]
     Warden {

@@ -10,7 +10,7 @@ use crate::fault::Ability;
 use crate::plan::{FAULT_NAMES, PRESETS, specs_named};
 
 /// Subcommands that are not faults.
-const OTHERS: [&str; 11] = [
+const OTHERS: [&str; 10] = [
     "status",
     "watch",
     "resume",
@@ -21,7 +21,6 @@ const OTHERS: [&str; 11] = [
     "doctor",
     "lab",
     "completion",
-    "bench",
 ];
 /// Flags that tune a fault (amount, duration or variant) rather than select one.
 const MEASURES: [&str; 13] = [

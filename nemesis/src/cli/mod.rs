@@ -4,7 +4,6 @@
 //! recover); 254 bad arguments, an unknown node or no such cluster; 255 any other error.
 
 mod args;
-mod bench;
 mod connect;
 mod deletion;
 #[cfg(test)]
@@ -81,16 +80,14 @@ pub fn main() -> ExitCode {
             return ExitCode::from(if error.use_stderr() { BAD_INPUT } else { 0 });
         }
     };
-    if args.dry_run && matches!(args.verb, Some(Verb::Lab(_) | Verb::Bench { .. })) {
+    if args.dry_run && matches!(args.verb, Some(Verb::Lab(_))) {
         return report(Err(bad(
-            "--dry-run applies only to injecting and undoing faults, not to `lab` or `bench`",
+            "--dry-run applies only to injecting and undoing faults, not to `lab`",
         )));
     }
     match &args.verb {
         // These must run before anything that might start a thread.
         Some(Verb::Lab(lab)) => return report(lab::run(lab)),
-        Some(Verb::BenchPart { part }) => return report(bench::part(part)),
-        Some(Verb::BenchNode) => return report(bench::node()),
         Some(Verb::Agent { role }) => return report(serve_agent(*role).map(|()| true).map_err(Into::into)),
         _ => {}
     }
@@ -143,7 +140,6 @@ fn run(args: &Args) -> anyhow::Result<bool> {
             return Ok(true);
         }
         Verb::Warden { site } => return connect::warden(site),
-        Verb::Bench { parts } => return bench::run(parts, args.project.as_deref()),
         fault => {
             let (kind, lasting) = fault.fault().map_err(bad)?;
             let fault = FaultSpec::from(kind);

@@ -12,7 +12,6 @@ pub(super) const SHORT_HELP: ShortHelp = ShortHelp {
         ("for", "Undo the fault automatically after this time"),
         ("net", "Network between the nodes: switch, iptables or auto"),
         ("disks", "Put each node's data directory on a simulated disk"),
-        ("parts", "Benchmarks to run, such as partition, switch or disk"),
     ],
     examples: &[
         "nemesis status",
@@ -33,7 +32,6 @@ pub(super) const SHORT_HELP: ShortHelp = ShortHelp {
         "nemesis play store/latest/plan.json",
         "nemesis doctor",
         "nemesis completion bash",
-        "nemesis bench partition",
     ],
 };
 

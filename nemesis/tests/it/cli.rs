@@ -229,7 +229,7 @@ fn without_doing_it(playground: &Playground) {
     playground.refuses(&["clock", "n1", "rate", "2", "--dry-run"], remedy_for_clocks());
     playground.refuses(&["member", "add", "n1", "--dry-run"], "membership");
     playground.refuses(&["undo", "99", "--dry-run"], "fault #99 is not active");
-    playground.refuses(&["lab", "--dry-run", "--", "true"], "not to `lab` or `bench`");
+    playground.refuses(&["lab", "--dry-run", "--", "true"], "not to `lab`");
     assert_eq!(
         std::fs::read(&journal).expect("a journal"),
         before,

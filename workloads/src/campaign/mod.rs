@@ -1,4 +1,4 @@
-//! The machinery for many runs, shared by `hunt`, `soak`, `matrix`, `reduce`, `replay`, `scorecard` and `controls`.
+//! The machinery for many runs, shared by `hunt`, `soak`, `matrix`, `reduce` and `replay`.
 //!
 //! One loop (`execute/`) starts the runs, and each command supplies a strategy that chooses them. Each run is a child
 //! process ([`Attempts`]), which isolates it from other runs. A run's result is written to a [`Journal`] as soon as the
@@ -12,7 +12,6 @@
 
 mod bugs;
 mod child;
-pub(crate) mod controls;
 mod execute;
 mod experiment;
 pub(crate) mod hunt;
@@ -25,8 +24,6 @@ pub(crate) mod matrix;
 pub(crate) mod reduce;
 pub(crate) mod replay;
 mod results;
-mod score;
-pub(crate) mod scorecard;
 mod series;
 pub(crate) mod soak;
 mod stop;

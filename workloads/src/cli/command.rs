@@ -15,17 +15,14 @@ use super::init::InitArgs;
 use super::jobs;
 use super::up::UpArgs;
 use crate::campaign::Jobs;
-use crate::campaign::controls::ControlsArgs;
 use crate::campaign::matrix::MatrixArgs;
 use crate::campaign::reduce::ReduceArgs;
 use crate::campaign::replay::ReplayArgs;
-use crate::campaign::scorecard::ScorecardArgs;
 use crate::campaign::soak::SoakArgs;
 use crate::client::embedded::HostArgs;
 use crate::cluster::kubernetes::IN_POD;
 use crate::config::{RunArgs, duration, latest};
 use crate::crash::CrashArgs;
-use crate::runner::bench::BenchArgs;
 use crate::serve::ServeArgs;
 use crate::system::embedded;
 
@@ -47,7 +44,6 @@ More commands:
   Findings:        reduce, replay
   Results:         serve, analyze, export, annotate, bundle
   Manual testing:  up, status, down
-  Testing Ordeal:  scorecard, controls, bench
   Reference:       list, completion, help
 
 Without a command, workloads does `run` and takes its flags.
@@ -86,13 +82,6 @@ Examples:
         #[arg(long)]
         run_program: bool,
     },
-    /// Run every planted bug with several seeds and report how often each is caught
-    #[command(after_help = "\
-Examples:
-  workloads scorecard --seeds 10             all bugs; repeat the command to resume
-  workloads scorecard --quick                the five quickest bugs, once each
-  workloads scorecard --bugs no-fsync --against default --seeds 20")]
-    Scorecard(ScorecardArgs),
     /// Repeat a test with consecutive seeds and keep the failing runs
     ///
     /// Takes all flags of `run`. Repeat the command to resume after an interruption.
@@ -165,12 +154,6 @@ Examples:
     Export(ExportArgs),
     /// Test a system file against a live node and report missing or unsafe rules
     Doctor(Parsed<DoctorFlags>),
-    /// Run real systems whose verdicts are known, and compare the results
-    ///
-    /// The controls run one after another. Repeat the command to resume after an interruption.
-    Controls(ControlsArgs),
-    /// Measure the runner's own overhead: throughput against kvnode, and added latency
-    Bench(BenchArgs),
     /// Print the results of runs as CI annotations, and add their summaries to the job's page
     Annotate(AnnotateArgs),
     /// Copy runs, with what `replay` needs and without credentials, into a size-limited directory
@@ -437,14 +420,13 @@ mod tests {
 
     #[test]
     fn a_usage_error_is_one_line_that_names_the_fix() {
-        let cases: [(&[&str], &str); 8] = [
+        let cases: [(&[&str], &str); 7] = [
             (&["run", "--sede", "4"], "'--seed'"),
             (&["run", "--cluster", "cloud"], "lab, docker"),
             (&["run", "--rate", "0"], "it must be a number above 0"),
             (&["doctor"], "--system <NAME|FILE>"),
             (&["run", "--bug", "folower-read"], "did you mean `follower-read`?"),
             (&["up", "--bug", "elephant"], "`workloads list` names all"),
-            (&["scorecard", "--bugs", "no-fsync,no-fsink"], "'no-fsink'"),
             (&["frobnicate"], "unrecognized subcommand"),
         ];
         for (args, expected) in cases {

@@ -15,7 +15,7 @@ use crate::campaign::kubernetes::serve_job_pod;
 use crate::campaign::matrix::Matrix;
 use crate::campaign::reduce::Failing;
 use crate::campaign::replay::Replay;
-use crate::campaign::{controls, known, scorecard, soak};
+use crate::campaign::{known, soak};
 use crate::client::embedded;
 use crate::cluster::kubernetes::Order;
 use crate::config::{RunArgs, Settings};
@@ -135,9 +135,6 @@ fn execute(command: Command) -> Result<u8, Failure> {
             .map_err(Harness),
         Command::Status(args) => up::status(&args.store).map(success).map_err(Harness),
         Command::Down(args) => up::down(&args.store).map(success).map_err(Harness),
-        Command::Scorecard(args) => scorecard::run(&args).map_err(Harness),
-        Command::Controls(args) => controls::run(&args).map_err(Input),
-        Command::Bench(args) => runner::bench::run(&args).map_err(Harness),
         Command::List => Ok(print(list::text())),
         Command::Completion { shell } => Ok(print(completion::script(shell))),
         Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),

@@ -59,8 +59,6 @@ pub(super) const SHORT_HELP: ShortHelp = ShortHelp {
         "workloads down",
         "workloads status",
         "workloads analyze store/latest",
-        "workloads controls --only etcd",
-        "workloads bench --time-limit 5s",
         "workloads annotate store/latest",
         "workloads bundle store/latest --out bundle",
         "workloads list",

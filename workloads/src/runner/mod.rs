@@ -11,7 +11,6 @@ mod assertions;
 mod attempts;
 mod audit;
 mod backoff;
-pub mod bench;
 mod capture;
 mod catch_up;
 mod checks;

@@ -42,7 +42,7 @@ fn bad_arguments_are_254_and_name_what_was_wrong() {
             "no planted bugs",
         ),
         (&["run", "--bug", "folower-read"], "did you mean `follower-read`?"),
-        (&["scorecard", "--bugs", "elephant"], "`workloads list` names all"),
+        (&["run", "--bug", "elephant"], "`workloads list` names all"),
         (&["analyze", "nowhere"], "nowhere is not a run"),
         (&["frobnicate"], "frobnicate"),
     ];

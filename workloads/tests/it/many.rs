@@ -196,7 +196,7 @@ fn records(dir: &Path, child: &mut Child) {
 
 #[test]
 fn ctrl_c_ends_whatever_makes_runs_and_leaves_nothing_of_it() {
-    let cases: [(&str, &[&str], &str); 5] = [
+    let cases: [(&str, &[&str], &str); 4] = [
         ("run", &["run", "--workload", "register"], "cut short: Ctrl-C"),
         (
             "soak",
@@ -208,26 +208,11 @@ fn ctrl_c_ends_whatever_makes_runs_and_leaves_nothing_of_it() {
             &["matrix", "--workloads", "register"],
             "repeat the command to resume",
         ),
-        (
-            "scorecard",
-            &["scorecard", "--bugs", "no-fsync", "--against", "clean"],
-            "repeat the command to resume",
-        ),
         ("reduce", &["reduce", "store/latest"], "stopped"),
     ];
     for (name, args, expected) in cases {
         interrupt(name, args, expected);
     }
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn ctrl_c_ends_the_controls_and_leaves_nothing_of_them() {
-    interrupt(
-        "controls",
-        &["controls", "--only", "etcd"],
-        "repeat the command to resume",
-    );
 }
 
 /// Sends Ctrl-C to a command once it records a history.
@@ -248,11 +233,7 @@ fn interrupt(name: &str, args: &[&str], expected: &str) {
         assert_eq!(code, Some(1), "there must be something to reduce: {text}");
     }
     let long = [&QUIET[..], &["10m"]].concat();
-    let more: &[&str] = if matches!(name, "scorecard" | "reduce" | "controls") {
-        &[]
-    } else {
-        &long
-    };
+    let more: &[&str] = if name == "reduce" { &[] } else { &long };
     let mut child = workloads(dir.path())
         .args(args)
         .args(more)
