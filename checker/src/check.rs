@@ -1,8 +1,8 @@
 //! The entry point of a check: picks the model, splits by key, searches, and merges the verdicts.
 
 mod durable;
+mod evidence;
 mod unique_ids;
-mod warnings;
 
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,7 +25,7 @@ use crate::verdict::{
 };
 
 pub use durable::durable;
-pub use warnings::{Warning, warnings};
+pub use evidence::untested;
 
 /// Decides whether a history is linearizable.
 ///

@@ -75,7 +75,7 @@ pub mod transactions;
 mod verdict;
 
 pub use broker::log::RETENTION;
-pub use check::{Warning, check, check_key_first, check_model, durable, warnings};
+pub use check::{check, check_key_first, check_model, durable, untested};
 pub use convergence::{Convergence, check_convergence};
 pub use explain::timeline;
 pub use measure::{
@@ -89,7 +89,7 @@ pub use model::scan::{DELETE_RESULTS, SCANS, is_continuation};
 pub use model::shapes::refuse_other_shapes;
 pub use monitor::{Monitor, Status};
 pub use proof::{ClaimError, Fault, Proof, ProofError, Required, verify};
-pub use read::{ReadOptions, Renames, Tuples, open_input};
+pub use read::{Omissions, ReadOptions, Renames, Tuples, open_input};
 pub use search::report_progress;
 pub use sequential::sequential;
 pub use transactions::visibility::check_visibility;

@@ -6,25 +6,26 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use checker::broker::{self, BrokerAnalysis};
-use checker::history::{Header, History, HistoryError, Outline, Value};
+use checker::history::{Header, History, HistoryError, RunParts, Value};
 use checker::transactions::ConsistencyModel;
 use checker::{
-    Analysis, Audit, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
-    Validity, Verdict, Violations, Warning, check, check_convergence, check_visibility, comments, model_of,
-    pn_counter, refuse_other_shapes, set_full, stale_bound, subkeys, unique_ids, warnings,
+    Analysis, Audit, CheckError, CheckOptions, Limit, ModelName, Monitor, SetFull, Stale, StaleBound,
+    StaleLimits, Validity, Verdict, Violations, check, check_convergence, check_visibility, comments,
+    model_of, pn_counter, refuse_other_shapes, set_full, stale_bound, subkeys, unique_ids, untested,
 };
 use clap::Args;
 use serde::Serialize;
 
 use super::broker::explain_findings;
 use super::conventions::{Choice, implied_checker, is_eventual_counter};
+use super::doubts::Checked;
 use super::input::{Assumptions, Reading};
 use super::limits::{Limits, in_order};
 use super::measures::{self, Question};
 use super::output::{Output, explain_verdict, failed, json_line, printed, verdict_line};
 use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
-use super::{INTERNAL, about, complain, hints, inform, refuse, replies, warn};
+use super::{INTERNAL, about, complain, hints, inform, refuse, warn};
 
 /// Turns a valid verdict under a session-based consistency model into an error if the history records no sessions.
 /// Other verdicts are returned unchanged. A linearizable history also stays valid, because it satisfies the model
@@ -130,19 +131,29 @@ impl Check {
             Ok(results) => results,
             Err(code) => return Ok(code),
         };
-        let (mut worst, mut outlines) = (0, Vec::new());
         let files = Vec::from_iter(self.files.iter().map(PathBuf::as_path));
-        for files in files.chunks(if self.merge { files.len() } else { 1 }) {
-            let code = self.one(files, &options, &mut results, &mut outlines);
-            worst = [worst, code]
-                .into_iter()
-                .max_by_key(|&code| badness(code))
-                .unwrap_or(code);
-        }
-        if outlines.len() == files.len() && outlines.windows(2).all(|pair| pair[0].complements(&pair[1])) {
-            inform(
-                "warning: these files look like parts of one run, but each was checked alone; use --merge to check them as one history",
-            );
+        // While the files may be parts of one run, their verdicts are held back.
+        let (mut worst, mut held, mut parts) = (
+            0,
+            Vec::new(),
+            RunParts::new(!self.merge && !self.stream && files.len() > 1),
+        );
+        let groups = files.chunks(if self.merge { files.len() } else { 1 });
+        let count = groups.len();
+        for (at, files) in groups.enumerate() {
+            let check = AssertUnwindSafe(|| self.check_files(files, &options, &mut parts));
+            held.push((files[0], panic::catch_unwind(check)));
+            if at + 1 == count && parts.are_of_one_run() {
+                return Err("these files look like parts of one run; use --merge to check them as one history, or else \
+                            check each with a command of its own".to_owned());
+            }
+            if at + 1 == count || !parts.may_be_of_one_run() {
+                for (file, checked) in held.drain(..) {
+                    worst = std::cmp::max_by_key(worst, self.report(file, checked, &mut results), |&it| {
+                        badness(it)
+                    });
+                }
+            }
         }
         match results.map(Results::finish) {
             // If the output pipe was closed, the exit code still reports the verdict.
@@ -151,16 +162,13 @@ impl Check {
         }
     }
 
-    /// Checks the history in `files`, and reports it under the name of the first.
-    fn one(
+    /// Reports the result of a check under the name `file`, and returns its exit code.
+    fn report(
         &self,
-        files: &[&Path],
-        options: &CheckOptions,
+        file: &Path,
+        checked: std::thread::Result<Result<Report, String>>,
         results: &mut Option<Results>,
-        outlines: &mut Vec<Outline>,
     ) -> u8 {
-        let file = files[0];
-        let checked = panic::catch_unwind(AssertUnwindSafe(|| self.check_files(files, options, outlines)));
         if let (Some(results), Ok(Ok(report))) = (results, &checked) {
             results.add(file, &report.checked);
         }
@@ -236,12 +244,12 @@ impl Check {
         }
     }
 
-    /// Adds the history to `outlines` if it is one of several.
+    /// Checks the history in `files`, and adds it to `parts`.
     fn check_files(
         &self,
         files: &[&Path],
         options: &CheckOptions,
-        outlines: &mut Vec<Outline>,
+        parts: &mut RunParts,
     ) -> Result<Report, String> {
         if self.stream {
             return self.check_stream(files[0], options);
@@ -254,20 +262,18 @@ impl Check {
                     .map(|it| Report::of(CheckResult::Operations(it)));
             }
         };
-        if files.len() < self.files.len() {
-            outlines.extend(Outline::of(&history));
-        }
-        if let Some(analysis) = self.program.check(&history, options)? {
-            let mut report = Report::of(CheckResult::Operations(analysis));
-            // Drop `NeverRead`: it guesses from a function's name whether it reads, and a program defines its own
-            // functions.
-            let warnings = warnings(&history)
-                .into_iter()
-                .filter(|&warning| warning != Warning::NeverRead);
-            report
-                .warnings
-                .extend(warnings.map(|warning| warning.to_string()));
-            return Ok(report);
+        parts.add(&history);
+        if let Some(mut analysis) = self.program.check(&history, options)? {
+            let of_program = CheckOptions {
+                model: Some(ModelName::Program),
+                ..options.clone()
+            };
+            if let (Validity::True, Some(why)) =
+                (analysis.verdict.valid(), untested(&history, &of_program, false))
+            {
+                analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why: why.to_owned() });
+            }
+            return Ok(Report::of(CheckResult::Operations(analysis)));
         }
         let implied = || implied_checker(self.assumptions.rules.model, &history);
         let question = self
@@ -284,12 +290,26 @@ impl Check {
                 false => problem,
             }
         })?;
-        let mut report = Report::of(checked);
-        if report.checked.valid() != Validity::False {
-            report
-                .warnings
-                .extend(warnings(&history).iter().map(Warning::to_string));
+        let doubt = Checked {
+            history: &history,
+            options,
+            verdict: checked.valid(),
+            is_timed: checked.is_timed(),
+            elapsed: started.elapsed(),
+            recheck: &|other, options| {
+                let checked = match question {
+                    Question::Linearizable => self.by_model(other, model_of(other, options).ok()?, options),
+                    _ => self.answer(question, other, options),
+                };
+                Some(checked.ok()?.valid())
+            },
+        };
+        if let Some(why) = doubt.doubt(self.assumptions.replies.literal_responses) {
+            let model = model_of(&history, options).map_or("", ModelName::as_str);
+            let analysis = Analysis::new(Verdict::Unknown(Limit::NoEvidence { why }), model, history.len());
+            return Ok(Report::of(CheckResult::Operations(analysis)));
         }
+        let mut report = Report::of(checked);
         if let CheckResult::Operations(analysis) = &report.checked
             && analysis.question == checker::Asked::Linearizable
         {
@@ -299,30 +319,6 @@ impl Check {
             if !self.quiet {
                 report.hints = hints::if_invalid(&history, options, analysis);
             }
-        }
-        let recheck = |history: &History, options: &CheckOptions| {
-            let checked = match question {
-                Question::Linearizable => self.by_model(history, model_of(history, options).ok()?, options),
-                other => self.answer(other, history, options),
-            };
-            Some(checked.ok()?.valid())
-        };
-        let (verdict, brief) = (
-            report.checked.valid(),
-            hints::brief(options.clone(), started.elapsed()),
-        );
-        report
-            .warnings
-            .extend(replies::other_meanings(&history, options, verdict, |it| {
-                recheck(it, &brief)
-            }));
-        if verdict == Validity::False && !self.quiet {
-            report.hints.extend(hints::if_types_differ(
-                &history,
-                options,
-                started.elapsed(),
-                |history, options| Some(recheck(history, options)? == Validity::True),
-            ));
         }
         Ok(report)
     }
@@ -360,9 +356,8 @@ impl Check {
         let model: ModelName = analysis.model.parse()?;
         let fits = self.assumptions.rules.fit(model);
         fits.map_err(|problem| format!("{}: {problem}", file.display()))?;
-        let empty = (analysis.operations == 0).then(|| Warning::NoOperations.to_string());
         Ok(Report {
-            warnings: empty.into_iter().collect(),
+            warnings: Vec::new(),
             hints: hints::if_streamed(&analysis).into_iter().collect(),
             checked: CheckResult::Operations(analysis),
         })
@@ -676,6 +671,14 @@ impl CheckResult {
             CheckResult::Visibility { notes, .. } => notes.clone(),
             CheckResult::Broker(found) => found.analysis.notes.clone(),
             _ => Vec::new(),
+        }
+    }
+
+    fn is_timed(&self) -> bool {
+        match self {
+            CheckResult::Operations(found) => found.is_timed(),
+            CheckResult::Transactions(found) => found.consistency_models.iter().any(|it| it.is_timed()),
+            _ => false,
         }
     }
 

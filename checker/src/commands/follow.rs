@@ -114,7 +114,7 @@ impl Follow {
         // Act as if Ctrl-C had been pressed once already, so that the next press exits immediately.
         interrupt.came.store(true, Ordering::Relaxed);
         let analysis = match end {
-            End::Over => monitor.finish(),
+            End::Over => monitor.conclude(),
             End::Late | End::Stopped => monitor.give_up(),
         };
         let mut analysis = analysis.map_err(|problem| problem.to_string())?;

@@ -1,62 +1,28 @@
-//! Rechecks a history under other interpretations of its format, and names the flags that change the verdict.
+//! Rechecks a history under the conventions of other tools, and names the flags that change the verdict.
 
 use std::time::Duration;
 
-use checker::history::{Form, History, Operation, Outcome, Value, with_numbers};
+use checker::history::{Form, History, Operation, Outcome, Value};
 use checker::{
-    Analysis, CasFail, CheckOptions, Counterexample, Explain, ModelName, Validity, Verdict, Violations,
-    check, pn_counter,
+    Analysis, CasFail, CheckOptions, Counterexample, ModelName, Validity, Verdict, check, pn_counter,
 };
 
-/// Each recheck may take this long, or twice as long as the original check if that is longer.
+use super::doubts::brief;
+
+/// Each recheck may take this long, or a few times as long as the original check if that is longer.
 const ALLOWED: Duration = Duration::from_secs(1);
 
 /// The hint for a history that cannot be checked as it is, and whose values may be pairs.
 pub(crate) const PAIRS: &str = "if the values are [key value] pairs, use --independent";
 
-/// Returns `options` adjusted for a recheck, which needs only the verdict and has a short time limit. `original` is how
-/// long the original check took.
-pub(crate) fn brief(options: CheckOptions, original: Duration) -> CheckOptions {
-    CheckOptions {
-        explain: Explain::Nothing,
-        violations: Violations::First,
-        time_limit: Some(
-            options
-                .time_limit
-                .unwrap_or(Duration::MAX)
-                .min(ALLOWED.max(2 * original)),
-        ),
-        ..options
-    }
-}
-
 /// Checks the history again with different `options` and a short time limit. Returns `None` if that check fails to run.
 fn verdict(history: &History, options: CheckOptions, analysis: &Analysis) -> Option<Validity> {
     Some(
-        check(history, &brief(options, analysis.elapsed))
+        check(history, &brief(&options, analysis.elapsed, ALLOWED))
             .ok()?
             .verdict
             .valid(),
     )
-}
-
-/// Returns a hint if an invalid history becomes valid, according to `is_valid`, once its strings of digits are
-/// converted to numbers. `elapsed` is how long the original check took.
-pub(crate) fn if_types_differ(
-    history: &History,
-    options: &CheckOptions,
-    elapsed: Duration,
-    is_valid: impl Fn(&History, &CheckOptions) -> Option<bool>,
-) -> Option<String> {
-    let mut histories = [false, true]
-        .into_iter()
-        .filter_map(|in_keys| with_numbers(history, in_keys));
-    let (_, number, line) =
-        histories.find(|it| is_valid(&it.0, &brief(options.clone(), elapsed)) == Some(true))?;
-    Some(format!(
-        "only types make this history invalid: it is valid if strings such as \"{number}\" (line {line}) equal the \
-         numbers, such as {number}; record each value with one type"
-    ))
 }
 
 /// One line for each flag that makes an invalid history linearizable.
@@ -66,13 +32,7 @@ pub(crate) fn if_invalid(history: &History, options: &CheckOptions, analysis: &A
     };
     let is_valid = |history: &History, options| verdict(history, options, analysis) == Some(Validity::True);
     let mut hints = Vec::new();
-    if history.has_pairs()
-        && let Ok(split) = history.clone().split_pairs()
-        && is_valid(&split, options.clone())
-    {
-        hints.push("valid with --independent, which reads each value as a [key value] pair".to_owned());
-    }
-    // A history that names its model was written for this checker, so the remaining hints do not apply.
+    // A history that names its model was written for this checker, so these hints do not apply.
     if history.header().model.is_some() {
         return hints;
     }

@@ -4,17 +4,19 @@
 //! ignoring it would mislead the user.
 
 use std::collections::BTreeSet;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
-use checker::history::{Form, History, Value, merge};
+use checker::history::{Form, History, ImportRules, Value, merge};
 use checker::{
-    Analysis, CasFail, CheckOptions, DELETE_RESULTS, ModelName, ReadOptions, Renames, SCANS, Tuples,
-    Validity, check, model_of, refuse_other_shapes,
+    Analysis, CasFail, CheckOptions, DELETE_RESULTS, Limit, ModelName, Omissions, ReadOptions, Renames,
+    SCANS, Tuples, Validity, Verdict, check, model_of, open_input, refuse_other_shapes,
 };
 use clap::Args;
 
 use super::conventions::{Choice, Conventions};
+use super::doubts::Checked;
 use super::limits::Limits;
 use super::output::spare;
 use super::program::ProgramFlags;
@@ -35,9 +37,8 @@ pub(crate) struct Reading {
     /// Another file of the same run, whose events are merged into the history by time. May be repeated.
     #[arg(long, value_name = "FILE")]
     merge_with: Vec<PathBuf>,
-    /// See [`ReadOptions::is_legacy`].
     #[arg(skip)]
-    pub(crate) is_legacy: bool,
+    pub(crate) rules: ImportRules,
 }
 
 impl Reading {
@@ -49,8 +50,20 @@ impl Reading {
                 .copied()
                 .chain(self.merge_with.iter().map(PathBuf::as_path)),
         );
+        let mut options = ReadOptions {
+            tuples: if self.independent {
+                Tuples::Independent
+            } else {
+                Tuples::Values
+            },
+            renames: self.rename.clone().unwrap_or_default(),
+            memory_limit: memory_limit.or_else(checker::history::available),
+            rules: self.rules,
+            omissions: Omissions::default(),
+            is_part: files.len() > 1,
+        };
         if let [file] = files[..] {
-            return self.open_file(file, memory_limit, false);
+            return self.accept(History::open(file, &options)?, false);
         }
         let mut seen = BTreeSet::new();
         if let Some(twice) = files
@@ -62,7 +75,22 @@ impl Reading {
                 twice.display()
             )));
         }
-        let mut parts = Vec::from_iter(files.iter().map(|file| self.open_file(file, memory_limit, true)));
+        // One file may show what another leaves out, so each is read twice. A pipe can be read only once.
+        let mut texts = Vec::new();
+        for file in files {
+            let ((mut from, name), mut text) = (open_input(file)?, Vec::new());
+            from.read_to_end(&mut text)
+                .map_err(|error| Unread::Refused(format!("{name}: {error}")))?;
+            if self.rules == ImportRules::Current {
+                let mut omissions = std::mem::take(&mut options.omissions);
+                omissions.survey_file(&text, &options);
+                options.omissions = omissions;
+            }
+            texts.push((text, name));
+        }
+        let read =
+            |(text, name): (Vec<u8>, _)| self.accept(History::read(&text, Some(name), &options)?, true);
+        let mut parts = Vec::from_iter(texts.into_iter().map(read));
         // A client that sent no request leaves an empty file, or a table without rows. Skip such files with a warning,
         // provided that at least one file could be read.
         if parts.iter().any(Result::is_ok) {
@@ -76,20 +104,7 @@ impl Reading {
             .map_err(Unread::Refused)
     }
 
-    fn open_file(&self, file: &Path, memory_limit: Option<u64>, is_part: bool) -> Result<History, Unread> {
-        let tuples = if self.independent {
-            Tuples::Independent
-        } else {
-            Tuples::Values
-        };
-        let options = ReadOptions {
-            tuples,
-            renames: self.rename.clone().unwrap_or_default(),
-            memory_limit: memory_limit.or_else(checker::history::available),
-            is_legacy: self.is_legacy,
-            is_part,
-        };
-        let history = History::open(file, &options)?;
+    fn accept(&self, history: History, is_part: bool) -> Result<History, Unread> {
         let is_idle = is_part && history.is_empty();
         if self.independent && !is_idle && history.form() == Form::Ordeal && !history.was_split() {
             return Err(Unread::Refused(about(
@@ -163,7 +178,7 @@ pub(crate) struct Assumptions {
     #[command(flatten)]
     conventions: Conventions,
     #[command(flatten)]
-    replies: Replies,
+    pub(super) replies: Replies,
 }
 
 impl Assumptions {
@@ -312,7 +327,24 @@ impl CheckedInput {
         if let Some(note) = self.transactions.note_on_recorded(history.header()) {
             inform(about(history, note));
         }
-        self.ask(history, self.input.options())
+        let mut analysis = self.ask(history, self.input.options())?;
+        let checked = Checked {
+            history,
+            options: &self.limits.of(self.input.options()),
+            verdict: analysis.verdict.valid(),
+            is_timed: analysis.is_timed(),
+            elapsed: analysis.elapsed,
+            recheck: &|other, options| {
+                let (_, asked) = self.question(other, options.clone()).ok()?;
+                let mut options = options.clone();
+                asked.fill(&mut options);
+                Some(asked.check(other, &options).ok()?.verdict.valid())
+            },
+        };
+        if let Some(why) = checked.doubt(self.input.assumptions.replies.literal_responses) {
+            analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why });
+        }
+        Ok(analysis)
     }
 
     /// Checks the same property on a self-contained history, whose header gives the model and the initial value.

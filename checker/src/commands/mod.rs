@@ -7,6 +7,7 @@ mod check;
 mod conventions;
 mod convert;
 mod cut;
+mod doubts;
 mod explain;
 mod follow;
 mod generate;

@@ -114,7 +114,7 @@ pub(crate) fn json_line(out: &mut impl Write, file: &Path, found: &impl Serializ
     let line = Line {
         file: file.display().to_string(),
         found,
-        import_rules: 1,
+        import_rules: checker::history::ImportRules::Current as u8,
     };
     serde_json::to_writer(&mut *out, &line)?;
     writeln!(out)

@@ -1,15 +1,12 @@
 //! Command-line arguments that say what the responses in an imported history mean.
 
-use checker::history::{Form, History, Meaning, Operation, Outcome, Value, unclear_replies, with_replies};
-use checker::{CasFail, CheckOptions, ModelName, Validity, model_of};
+use checker::history::{History, Meaning, Operation, Outcome, Value, with_replies};
+use checker::{CasFail, CheckOptions, ModelName, model_of};
 use clap::Args;
 
 use super::{about, inform};
 
-/// How many different responses are tried with another meaning.
-const MOST_TRIED: usize = 6;
-
-/// Options for the responses to reads and cas operations on registers.
+/// Options for the responses in an imported history.
 #[derive(Debug, Args)]
 pub(crate) struct Replies {
     /// A read or cas whose error contains TEXT, such as 'not found', found that its key does not exist. '' stands for
@@ -20,17 +17,44 @@ pub(crate) struct Replies {
     /// success=false, or '' for a failure without an error. May be repeated.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     mismatch_error: Vec<String>,
-    /// Do not interpret the responses in imported events that mean a missing key or a mismatch, such as
-    /// key-does-not-exist and swapped=false.
+    /// An operation whose error or response contains TEXT, such as ErrWrongLeader, may or may not have taken effect.
+    /// May be repeated.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    indeterminate_error: Vec<String>,
+    /// An operation whose error or response contains TEXT, such as applied=false, had no effect. May be repeated.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    no_effect_error: Vec<String>,
+    /// Take each imported operation as it was recorded, apart from the flags above. Responses such as
+    /// key-does-not-exist are not interpreted, and unclear ones do not make the verdict unknown.
     #[arg(long)]
-    literal_responses: bool,
+    pub(super) literal_responses: bool,
 }
 
-fn is_match(reply: &str, text: &str) -> bool {
-    reply.contains(text) && reply.is_empty() == text.is_empty()
+/// The meaning of a reply to an operation, by the first of `meanings` whose text it contains.
+pub(super) fn meaning_in(
+    meanings: &[(Meaning, String)],
+    operation: Operation<'_>,
+    reply: &str,
+) -> Option<Meaning> {
+    let matching = meanings
+        .iter()
+        .filter(|(_, text)| reply.contains(text) && reply.is_empty() == text.is_empty());
+    matching
+        .map(|(meaning, _)| *meaning)
+        .find(|it| it.applies_to(operation))
 }
 
-fn has_registers(history: &History, options: &CheckOptions) -> bool {
+/// The flag that gives a reply this meaning.
+pub(super) fn flag(meaning: Meaning) -> &'static str {
+    match meaning {
+        Meaning::MissingKey => "--missing-key-error",
+        Meaning::Mismatch => "--mismatch-error",
+        Meaning::Indeterminate => "--indeterminate-error",
+        Meaning::NoEffect => "--no-effect-error",
+    }
+}
+
+pub(super) fn has_registers(history: &History, options: &CheckOptions) -> bool {
     model_of(history, options).is_ok_and(|model| model.is_register() || model == ModelName::Scan)
 }
 
@@ -40,16 +64,26 @@ impl Replies {
         let given = [
             (Meaning::MissingKey, &self.missing_key_error),
             (Meaning::Mismatch, &self.mismatch_error),
+            (Meaning::Indeterminate, &self.indeterminate_error),
+            (Meaning::NoEffect, &self.no_effect_error),
         ];
-        let is_given = given.iter().any(|(_, texts)| !texts.is_empty());
-        let is_automatic = history.header().model.is_none() && !self.literal_responses;
-        if !((is_given || is_automatic) && has_registers(&history, options)) {
-            let problem = "--missing-key-error and --mismatch-error apply only to registers";
-            return if is_given {
-                Err(about(&history, problem))
-            } else {
-                Ok(history)
-            };
+        let given = given
+            .iter()
+            .flat_map(|(meaning, texts)| texts.iter().map(|text| (*meaning, text.clone())));
+        let given = Vec::from_iter(given);
+        let is_given = !given.is_empty();
+        if !(self.missing_key_error.is_empty() && self.mismatch_error.is_empty()
+            || has_registers(&history, options))
+        {
+            return Err(about(
+                &history,
+                "--missing-key-error and --mismatch-error apply only to registers",
+            ));
+        }
+        let is_automatic =
+            history.header().model.is_none() && !self.literal_responses && has_registers(&history, options);
+        if !(is_given || is_automatic) {
+            return Ok(history);
         }
         // With another initial value, a missing key may stand for that value, or for its loss.
         let starts_empty = (options.init.iter().chain(&history.header().init))
@@ -59,18 +93,12 @@ impl Replies {
             let is_noop = options.cas_fail == Some(CasFail::Noop)
                 && operation.outcome() != Outcome::Ok
                 && matches!(operation.f(), "cas" | "compare-and-set");
-            match given
-                .iter()
-                .find(|(_, texts)| texts.iter().any(|text| is_match(reply, text)))
-            {
-                Some((meaning, _)) => Some(*meaning),
-                None if is_noop || !is_automatic => None,
-                None => {
-                    Meaning::certain(operation, reply).filter(|it| starts_empty || *it == Meaning::Mismatch)
-                }
-            }
+            let certain =
+                || Meaning::certain(operation, reply).filter(|it| starts_empty || *it == Meaning::Mismatch);
+            meaning_in(&given, operation, reply).or_else(|| certain().filter(|_| is_automatic && !is_noop))
         };
-        let (history, notes) = with_replies(history, meaning_of).map_err(|error| error.to_string())?;
+        let (history, notes) =
+            with_replies(history, is_given, meaning_of).map_err(|error| error.to_string())?;
         let advice = if is_given {
             ""
         } else {
@@ -81,40 +109,4 @@ impl Replies {
         }
         Ok(history)
     }
-}
-
-/// A warning for each response whose other meaning would reverse `verdict`, according to `recheck`.
-pub(crate) fn other_meanings(
-    history: &History,
-    options: &CheckOptions,
-    verdict: Validity,
-    recheck: impl Fn(&History) -> Option<Validity>,
-) -> Vec<String> {
-    let (reversed, word) = match verdict {
-        _ if history.header().model.is_some() || !has_registers(history, options) => return Vec::new(),
-        Validity::Unknown => return Vec::new(),
-        Validity::True => (Validity::False, "invalid"),
-        Validity::False => (Validity::True, "valid"),
-    };
-    let mut unclear = unclear_replies(history, verdict == Validity::False);
-    // In the other formats, --cas-fail decides about a failure without an error.
-    unclear.retain(|(_, text)| !text.is_empty() || history.dialect() == Form::Ordeal);
-    let warning = |(meaning, text): (Meaning, String)| {
-        let (other, _) = with_replies(history.clone(), |_, reply| {
-            is_match(reply, &text).then_some(meaning)
-        })
-        .ok()?;
-        let (flag, what) = match meaning {
-            Meaning::MissingKey => ("--missing-key-error", "the key does not exist"),
-            Meaning::Mismatch => ("--mismatch-error", "the cas found another value"),
-        };
-        let response = if text.is_empty() {
-            "a failure without an error"
-        } else {
-            "this response"
-        };
-        (recheck(&other)? == reversed)
-            .then(|| format!("{word} with {flag} '{text}'; use that if {response} means that {what}"))
-    };
-    unclear.into_iter().take(MOST_TRIED).filter_map(warning).collect()
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use checker::history::History;
+use checker::history::{History, ImportRules};
 use checker::{Fault, Proof, Required, model_of, verify};
 use clap::Args;
 use serde::Deserialize;
@@ -30,14 +30,18 @@ pub(crate) struct VerifyProof {
     program: ProgramFlags,
 }
 
-/// Whether the JSON in `results` has the field `import_rules`. Releases before 0.6 did not write that field.
-fn has_import_rules(results: &str) -> bool {
+/// The rules that the field `import_rules` of `results` names. Releases before 0.6 did not write that field.
+fn import_rules(results: &str) -> ImportRules {
     #[derive(Deserialize)]
     struct Line {
         import_rules: Option<u8>,
     }
     let first = Line::deserialize(&mut serde_json::Deserializer::from_str(results));
-    first.is_ok_and(|line| line.import_rules.is_some())
+    match first.ok().and_then(|line| line.import_rules) {
+        None => ImportRules::Release05,
+        Some(1) => ImportRules::Release06,
+        Some(_) => ImportRules::Current,
+    }
 }
 
 impl VerifyProof {
@@ -60,13 +64,17 @@ impl VerifyProof {
             fs::read_to_string(&self.results)
         };
         let text = text.map_err(|error| format!("{results}: {error}"))?;
-        self.input.reading.is_legacy = !has_import_rules(&text);
+        let rules = import_rules(&text);
+        self.input.reading.rules = rules;
         let (history, assumptions) = (self.input.read(None)?, &self.input.assumptions);
-        if self.input.reading.is_legacy && history.header().model.is_none() {
+        let is_imported = history.header().model.is_none();
+        if rules != ImportRules::Current && is_imported {
             inform(about(
                 &history,
                 "read by the rules of the earlier release that wrote these results",
             ));
+        }
+        if rules == ImportRules::Release05 && is_imported {
             // Release 0.4 took every response literally, whereas 0.5 read some as a missing key or a mismatch. Their
             // results look alike, so try the literal reading first.
             let proof = self.verify_with(&text, &assumptions.apply(history.clone(), true)?);

@@ -117,7 +117,7 @@ impl Builder {
             header,
             form,
             merged_form: None,
-            is_legacy: false,
+            rules: super::ImportRules::Current,
             file,
             notes: Vec::new(),
             lacks_sessions: None,

@@ -41,6 +41,9 @@ pub struct Place {
     pub column: Option<NonZeroU32>,
 }
 
+/// Where the manual says how to convert a history that the checker does not read.
+pub(crate) const RECIPE: &str = "to convert another shape with jq, see docs/formats.md#any-other-shape";
+
 /// What is wrong with a line.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -138,6 +141,11 @@ pub enum Flaw {
 }
 
 impl Flaw {
+    /// A field is missing, which suggests that the history has a shape that the checker does not read.
+    pub(crate) fn other_shape(problem: impl fmt::Display) -> Flaw {
+        Flaw::Field(format!("{problem}; {RECIPE}"))
+    }
+
     pub(crate) fn unknown_function(f: impl ToString, model: impl ToString, known: impl ToString) -> Flaw {
         Flaw::UnknownFunction {
             f: f.to_string(),

@@ -5,17 +5,49 @@ use std::ops::RangeInclusive;
 
 use super::replies::may_read_nil;
 use super::{
-    Builder, Event, EventKind, Form, Header, History, Nanos, Operation, Outcome, Process, ProcessId,
-    TimeScale, Value,
+    Builder, Event, EventKind, Form, Header, History, ImportRules, Nanos, Operation, Outcome, Process,
+    ProcessId, TimeScale, Value,
 };
 
 /// What is needed to tell whether a history is a part of a larger run.
 #[derive(Debug)]
-pub struct Outline {
+struct Outline {
     /// The times of its operations, as its file has them.
     span: RangeInclusive<i128>,
     /// Its processes, if it records any.
     processes: BTreeSet<ProcessId>,
+}
+
+/// Tells whether several histories are parts of one run.
+#[derive(Debug)]
+pub struct RunParts(Option<Vec<Outline>>);
+
+impl RunParts {
+    /// Without `may_be_of_one_run`, no history is looked at.
+    pub fn new(may_be_of_one_run: bool) -> RunParts {
+        RunParts(may_be_of_one_run.then(Vec::new))
+    }
+
+    /// Adds a history. An empty one shows nothing, because a client may have sent no request.
+    pub fn add(&mut self, history: &History) {
+        let Some(earlier) = self.0.as_mut().filter(|_| !history.is_empty()) else {
+            return;
+        };
+        match Outline::of(history).filter(|it| earlier.last().is_none_or(|last| last.complements(it))) {
+            Some(outline) => earlier.push(outline),
+            None => self.0 = None,
+        }
+    }
+
+    /// Whether no history so far shows that they are different runs.
+    pub fn may_be_of_one_run(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether at least two histories were added, and each complements the one before.
+    pub fn are_of_one_run(&self) -> bool {
+        self.0.as_ref().is_some_and(|parts| parts.len() > 1)
+    }
 }
 
 impl TimeScale {
@@ -26,10 +58,13 @@ impl TimeScale {
 
 impl Outline {
     /// `None` if the history has no times, or is known to be a whole run.
-    pub fn of(history: &History) -> Option<Outline> {
+    fn of(history: &History) -> Option<Outline> {
         let scale = scale_of(history).filter(|_| history.header.seed.is_none())?;
         let first = history.operations().map(Operation::invoked_at).min()?;
-        let last = history.operations().filter_map(Operation::completed_at).max()?;
+        let last = history
+            .operations()
+            .map(|it| it.completed_at().unwrap_or(it.invoked_at()))
+            .max()?;
         let named = history.operations().filter(|_| history.lacks_sessions.is_none());
         Some(Outline {
             span: scale.in_file(first)..=scale.in_file(last),
@@ -38,7 +73,7 @@ impl Outline {
     }
 
     /// Whether two files look like parts of one run: they have different clients, or one client each at the same time.
-    pub fn complements(&self, other: &Outline) -> bool {
+    fn complements(&self, other: &Outline) -> bool {
         let overlap = self.span.contains(other.span.start()) || other.span.contains(self.span.start());
         let differ = !self.processes.is_empty() && self.processes.is_disjoint(&other.processes);
         differ || overlap && self.span != other.span && self.processes.len().max(other.processes.len()) <= 1
@@ -121,14 +156,14 @@ pub fn merge(parts: Vec<History>) -> Result<History, String> {
         ));
     }
     let mut builder = Builder::new(merged_header(&parts)?, Form::Ordeal, Some(name));
-    builder.history.is_legacy = parts.iter().any(|it| it.is_legacy);
+    builder.history.rules = parts.first().map(|it| it.rules).unwrap_or_default();
     // If the files have different formats, use the conventions of the format that assumes least about the initial value
     // and failed cas operations. The list below is in order of preference.
     let is_used = |form: &Form| parts.iter().any(|it| it.form == *form && !it.is_empty());
     let form = [Form::Ordeal, Form::Edn, Form::KeyValueLog]
         .into_iter()
         .find(is_used);
-    builder.history.merged_form = form.filter(|_| !builder.history.is_legacy);
+    builder.history.merged_form = form.filter(|_| builder.history.rules != ImportRules::Release05);
     builder.history.lacks_sessions = parts.iter().find_map(|it| it.lacks_sessions.clone());
     let unit = parts.iter().filter_map(|it| Some(it.scale?.unit)).min();
     let has_keys = parts

@@ -19,6 +19,7 @@ mod event;
 mod events;
 mod faults;
 mod header;
+mod increments;
 mod memory;
 mod merge;
 mod operation;
@@ -42,17 +43,18 @@ pub(crate) use amount::Amount;
 pub(crate) use builder::irregular::{OrderBy, is_client_function, reads, request_of};
 pub(crate) use builder::{Builder, RawEvent};
 pub(crate) use compact::Renumbering;
+pub(crate) use error::RECIPE;
 pub use error::{Flaw, HistoryError, Place};
 pub use event::{Event, EventKind, Name, Nanos, Process, ProcessId};
 pub(crate) use faults::{Fault, faults};
 pub use header::{FORM_VERSION, Header};
 pub use memory::available;
-pub use merge::{Outline, merge};
+pub use merge::{RunParts, merge};
 pub(crate) use operation::{Details, Margin, NEVER, Record};
 pub use operation::{OpId, Operation, Outcome};
 pub(crate) use packed::{Elements, Packed, Packer};
 pub(crate) use pool::{Parts, Pool, Word, has_steps, hash_text, is_scan};
-pub(crate) use reinterpret::is_cas;
+pub(crate) use reinterpret::{is_cas, is_read};
 pub(crate) use repeats::writes;
 pub use replies::{Meaning, unclear_replies, with_replies};
 pub use retype::with_numbers;
@@ -77,6 +79,20 @@ pub enum Form {
     KeyValueLog,
     /// The operations in a `jepsen.log` or `history.txt`.
     JepsenLog,
+}
+
+/// The rules by which an imported history is read. Those of earlier releases serve to verify the proofs that they stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ImportRules {
+    /// Before 0.6, the error "not found" meant a missing key. The version of a put, booleans that Go's `omitempty` had
+    /// left out, and synonyms of the field `process` were ignored.
+    Release05 = 0,
+    /// In 0.6, omitted booleans were inferred from the first records of each file, a put with a version was a cas, and
+    /// events had no other synonyms.
+    Release06 = 1,
+    /// The rules of this release.
+    #[default]
+    Current = 2,
 }
 
 /// How the times of a history relate to those in its file. Both numbers count billionths of the file's unit.
@@ -105,8 +121,7 @@ pub struct History {
     pub(crate) form: Form,
     /// The format of the files that were merged. `form` is then [`Form::Ordeal`], because times decide the order.
     pub(crate) merged_form: Option<Form>,
-    /// Whether the history was read by the rules of releases before 0.6, in order to verify a proof that they stored.
-    pub(crate) is_legacy: bool,
+    pub(crate) rules: ImportRules,
     pub(crate) file: Option<String>,
     /// Notes on what the reader assumed or skipped.
     pub(crate) notes: Vec<String>,
@@ -187,7 +202,7 @@ impl History {
         self.records.len()
     }
 
-    /// Whether the history has no client operations. Such a history is valid.
+    /// Whether the history has no client operations.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }

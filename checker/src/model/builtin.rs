@@ -1,8 +1,8 @@
 //! The built-in models other than registers, as one type.
 //!
-//! The searches, explanations and proofs are generic over the model. With this type they are compiled once for all six.
+//! The searches, explanations and proofs are generic over the model. With this type they are compiled once for all of them.
 
-use super::{Bag, Counter, Fifo, Invocation, Lock, Model, MultiRegister, Set};
+use super::{Bag, Counter, Fifo, Invocation, Lock, Model, MultiRegister, Set, Versioned};
 use crate::history::Value;
 
 const FOREIGN: &str = "a model gets only its own states";
@@ -79,4 +79,4 @@ macro_rules! builtin {
     };
 }
 
-builtin!(Set, Counter, Lock, Bag, Fifo, MultiRegister);
+builtin!(Set, Counter, Lock, Bag, Fifo, MultiRegister, Versioned);

@@ -2,6 +2,7 @@
 
 use super::{
     Bag, Builtin, Counter, Fifo, General, Guarded, Lock, Model, MultiRegister, RegisterRules, Registers, Set,
+    Versioned,
 };
 use crate::history::History;
 use crate::verdict::ModelName;
@@ -52,6 +53,9 @@ pub(crate) fn with_domain<W: WithDomain>(
         ModelName::Set => what.general(&Set::domain(&by.rules.init)?.map(Builtin::Set), false),
         ModelName::Counter => what.general(&Counter::domain(&by.rules.init)?.map(Builtin::Counter), false),
         ModelName::Lock => what.general(&Lock::domain(&by.rules.init).map(Builtin::Lock), false),
+        ModelName::VersionedKv => {
+            what.general(&Versioned::domain(&by.rules.init).map(Builtin::Versioned), false)
+        }
         ModelName::Queue if is_bag(history) => {
             what.general(&Bag::domain(&by.rules.init)?.map(Builtin::Bag), false)
         }

@@ -145,6 +145,8 @@ fn of_functions(history: &History) -> Option<ModelName> {
             true => ModelName::Kv,
             false => ModelName::CasRegister,
         }
+    } else if history.knows("put-if-version") {
+        ModelName::VersionedKv
     } else if all(&["inc", "read"]) {
         ModelName::Monotonic
     } else if all(&["acquire", "release", "read"]) {

@@ -22,6 +22,7 @@ mod set;
 pub(crate) mod shapes;
 mod shared;
 mod steps;
+mod versioned;
 mod words;
 
 use std::fmt;
@@ -51,6 +52,7 @@ pub(crate) use queue::{Bag, Fifo};
 pub(crate) use register::{FUNCTIONS, Function, RegisterRules, appended, gone_at, is_at, is_mismatch};
 pub(crate) use set::Set;
 pub(crate) use steps::as_transactions;
+pub(crate) use versioned::Versioned;
 pub(crate) use words::{Stepped, WordRegister};
 
 /// An operation as a model sees it: the request and its result.

@@ -9,6 +9,7 @@ mod whole;
 
 use std::io::Read;
 
+use crate::check::untested;
 use crate::history::{Builder, Event, Flaw, Form, Header, HistoryError, Nanos, Place, Value};
 use crate::model::{CheckError, model_of};
 use crate::read::{
@@ -183,7 +184,7 @@ impl Monitor {
             }
             Held::Whole(whole) => lines.feed(&mut Unwatched(whole))?,
         }
-        monitor.finish()
+        monitor.conclude()
     }
 
     /// Adds the next event and returns the current status.
@@ -218,12 +219,8 @@ impl Monitor {
         if self.status != Status::Fine {
             return Ok(self.status.clone());
         }
-        let builder = match &self.held {
-            Held::Online(online) => &online.builder,
-            Held::Whole(whole) => &whole.builder,
-        };
-        let event = event_of(line, number, builder.next_index(), &mut self.clock);
-        let event = event.map_err(|flaw| builder.malformed(number, flaw));
+        let event = event_of(line, number, self.builder().next_index(), &mut self.clock);
+        let event = event.map_err(|flaw| self.builder().malformed(number, flaw));
         let event = self.or_refused(event)?;
         self.line = number.saturating_sub(1);
         self.push(&event)
@@ -273,6 +270,32 @@ impl Monitor {
         match self.held {
             Held::Online(online) => online.finish(),
             Held::Whole(whole) => whole.finish(&self.options),
+        }
+    }
+
+    /// Like [`Monitor::finish`], but the verdict is unknown if the monitor has the whole history, and no read in it
+    /// could have been wrong.
+    ///
+    /// # Errors
+    /// Those of [`Monitor::finish`].
+    pub fn conclude(self) -> Result<Analysis, CheckError> {
+        let reasons =
+            [false, true].map(|is_timed| untested(&self.builder().history, &self.options, is_timed));
+        let mut analysis = self.finish()?;
+        if let (Verdict::Linearizable(_), false, Some(why)) = (
+            &analysis.verdict,
+            analysis.streamed,
+            reasons[usize::from(analysis.is_timed())],
+        ) {
+            analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why: why.to_owned() });
+        }
+        Ok(analysis)
+    }
+
+    fn builder(&self) -> &Builder {
+        match &self.held {
+            Held::Online(online) => &online.builder,
+            Held::Whole(whole) => &whole.builder,
         }
     }
 

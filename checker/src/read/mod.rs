@@ -17,11 +17,12 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use crate::history::{Flaw, History, HistoryError, Place, Value};
+use crate::history::{Flaw, History, HistoryError, ImportRules, Place, Value};
 use ignored::Ignored;
 
 pub(crate) use edn::KEYS_IN_VALUES;
 pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
+pub use records::Omissions;
 pub use renames::Renames;
 pub(crate) use source::Source;
 
@@ -34,10 +35,10 @@ pub struct ReadOptions {
     pub renames: Renames,
     /// Stop reading, with [`Flaw::MemoryLimit`], when the history takes more than this many bytes.
     pub memory_limit: Option<u64>,
-    /// Whether to use the reading rules of releases before 0.6, in order to verify a proof that such a release stored.
-    /// Those releases took the error "not found" to mean a missing key. They ignored the version of a put, booleans
-    /// that Go's `omitempty` had left out, and synonyms of the field `process`.
-    pub is_legacy: bool,
+    /// The rules by which to read an imported history.
+    pub rules: ImportRules,
+    /// What the other files of the same history leave out.
+    pub omissions: Omissions,
     /// Whether the file is one of several that are merged. If so, it is accepted even if none of its operations has
     /// completed.
     pub is_part: bool,
@@ -122,23 +123,25 @@ impl History {
             other => other,
         };
         let mut history = match shape {
-        Shape::Empty => Err(nothing(name.as_deref())),
-        Shape::JsonLines => jsonl::read(source, name),
-        Shape::Edn => edn::read(source, name, tuples),
-        Shape::JepsenLog => jepsen_log::read(source, name, tuples),
-        Shape::Records => records::read_maps(source, name),
-        Shape::Csv(table) => records::read_csv(source, name, table),
-        Shape::Other => Err(malformed(
-            name.as_deref(),
-            1,
-            Flaw::Syntax(
-                "unknown format; expected JSON, EDN, jepsen.log, history.txt or CSV with a header, in UTF-8 or in \
-                 UTF-16 with a byte order mark, and compressed only with gzip or zstd"
-                    .to_owned(),
-            ),
-        )),
-    }?;
-        history.is_legacy = options.is_legacy;
+            Shape::Empty => Err(nothing(name.as_deref())),
+            Shape::JsonLines => jsonl::read(source, name),
+            Shape::Edn => edn::read(source, name, tuples),
+            Shape::JepsenLog => jepsen_log::read(source, name, tuples),
+            Shape::Records => records::read_maps(source, name),
+            Shape::Csv(table) => records::read_csv(source, name, table),
+            Shape::Other => Err(malformed(
+                name.as_deref(),
+                1,
+                Flaw::other_shape(
+                    "unknown format; expected JSON, EDN, jepsen.log, history.txt or CSV with a header, in UTF-8 or in \
+                 UTF-16 with a byte order mark, and compressed only with gzip or zstd",
+                ),
+            )),
+        }?;
+        history.rules = options.rules;
+        if history.header.model.is_none() && options.rules == ImportRules::Current {
+            history.key_increments();
+        }
         if history.header.model.is_none() && !history.other.is_empty() {
             history.notes.extend(Ignored::of_events(&history).note());
         }

@@ -20,6 +20,8 @@ pub(crate) struct Source<'a> {
     /// Peeked bytes. Those from `at` on have not been read yet.
     head: Vec<u8>,
     at: usize,
+    /// Whether `head` keeps everything that was read, for [`Source::rewind`].
+    pub(super) can_rewind: bool,
     pub(super) options: ReadOptions,
 }
 
@@ -63,8 +65,15 @@ impl<'a> Source<'a> {
             bytes: Box::new(text),
             head: Vec::new(),
             at: 0,
+            can_rewind: false,
             options: options.clone(),
         }
+    }
+
+    /// Goes back to the beginning of the text.
+    pub(super) fn rewind(&mut self) -> &mut Source<'a> {
+        self.at = 0;
+        self
     }
 
     /// Returns at least the next `count` bytes, or all that remain, without consuming them.
@@ -77,13 +86,15 @@ impl<'a> Source<'a> {
 
 impl Read for Source<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.at == self.head.len() {
+        if self.can_rewind {
+            self.peek(into.len())?;
+        } else if self.at == self.head.len() {
             return self.bytes.read(into);
         }
         let count = into.len().min(self.head.len() - self.at);
         into[..count].copy_from_slice(&self.head[self.at..self.at + count]);
         self.at += count;
-        if self.at == self.head.len() {
+        if self.at == self.head.len() && !self.can_rewind {
             (self.head, self.at) = (Vec::new(), 0);
         }
         Ok(count)

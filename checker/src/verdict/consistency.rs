@@ -99,6 +99,11 @@ impl ConsistencyModel {
         self == weaker || self.rules().implies.iter().any(|next| next.implies(weaker))
     }
 
+    /// Whether it orders transactions by real time.
+    pub fn is_timed(self) -> bool {
+        self.implies(M::StrongReadUncommitted)
+    }
+
     /// Whether a history with such an anomaly cannot satisfy this model.
     pub fn forbids(self, found: Kind) -> bool {
         let rules = self.rules();

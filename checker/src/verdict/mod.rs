@@ -338,6 +338,11 @@ pub struct Analysis {
 }
 
 impl Analysis {
+    /// Whether the property that was checked depends on real time.
+    pub fn is_timed(&self) -> bool {
+        self.question == Asked::Linearizable || self.consistency_models.iter().any(|it| it.is_timed())
+    }
+
     /// The result of a check that looks for anomalies in the whole history, without a search.
     pub(crate) fn of_invariants(history: &History, model: ModelName, verdict: Verdict) -> Analysis {
         Analysis {

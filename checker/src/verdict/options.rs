@@ -146,6 +146,8 @@ pub enum ModelName {
     TotalQueue,
     /// An ordered map with scans and deletes, alone or in transactions. Only [`check`](crate::check()) checks it.
     Scan,
+    /// One value per key, with puts that require its version, as in the course MIT 6.5840.
+    VersionedKv,
 }
 
 impl ModelName {

@@ -24,7 +24,7 @@ fn text(bytes: &[u8]) -> &str {
 
 #[test]
 fn one_line_a_file_and_the_worst_exit_code() {
-    let (legal, illegal) = (own("cut-off.jsonl"), own("stale-read.jsonl"));
+    let (legal, illegal) = (own("touching-intervals.jsonl"), own("stale-read.jsonl"));
     let output = checker(&["check", &legal, &illegal]);
     assert_eq!(
         text(&output.stdout),
@@ -91,7 +91,7 @@ fn options_decide_what_a_history_leaves_unspecified() {
     let path = path.display().to_string();
     assert_eq!(
         checker(&["check", &path]).status.code(),
-        Some(0),
+        Some(2),
         "in EDN a failed cas says nothing"
     );
     assert_eq!(
@@ -208,7 +208,7 @@ fn follow_reads_what_check_reads() {
         "wrong.jsonl",
         &format!("{header}{}\n", events.replace("invoke", "ok")),
     );
-    for (file, code) in [(&read, 1), (&cut, 0), (&wrong, 254)] {
+    for (file, code) in [(&read, 1), (&cut, 2), (&wrong, 254)] {
         let outcomes = [&["check"][..], &["follow", "--idle", "0"]].map(|command| {
             let output = checker(&[command, &[file]].concat());
             assert_eq!(output.status.code(), Some(code), "{command:?} {file}: {output:?}");
@@ -313,7 +313,12 @@ fn options_that_play_no_part_are_refused() {
 
 #[test]
 fn the_analysis_is_json() {
-    let output = checker(&["check", "--json", &own("stale-read.jsonl"), &own("cut-off.jsonl")]);
+    let output = checker(&[
+        "check",
+        "--json",
+        &own("stale-read.jsonl"),
+        &own("touching-intervals.jsonl"),
+    ]);
     let mut lines = text(&output.stdout)
         .lines()
         .map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
@@ -326,9 +331,12 @@ fn the_analysis_is_json() {
         Some(3)
     );
     let legal = lines.next().expect("a line for the second file");
-    assert_eq!(legal["file"], own("cut-off.jsonl"));
+    assert_eq!(legal["file"], own("touching-intervals.jsonl"));
     assert_eq!(legal["valid"], true);
-    assert_eq!(legal["witness"]["orders"][0]["order"], serde_json::json!([0]));
+    assert_eq!(
+        legal["witness"]["orders"][0]["order"].as_array().map(Vec::len),
+        Some(2)
+    );
 }
 
 #[test]
@@ -477,7 +485,9 @@ fn a_minimized_history_is_illegal_by_itself() {
         assert!(header.contains("comment") && header.contains(name), "{header}");
     }
     assert_eq!(
-        checker(&["minimize", &own("cut-off.jsonl")]).status.code(),
+        checker(&["minimize", &own("touching-intervals.jsonl")])
+            .status
+            .code(),
         Some(254)
     );
 }
@@ -573,6 +583,6 @@ fn a_violation_is_drawn_for_a_terminal() {
         "{printed}"
     );
     assert!(printed.contains("partition"), "the fault is told: {printed}");
-    let legal = checker(&["explain", &own("cut-off.jsonl")]);
+    let legal = checker(&["explain", &own("touching-intervals.jsonl")]);
     assert_eq!(legal.status.code(), Some(0));
 }

@@ -162,7 +162,7 @@ fn a_flag_is_named_only_if_it_changes_the_verdict() {
             "",
         ),
         (
-            "0 do txn [[:write 1 2]]; 0 do txn [[:read 1 nil]]",
+            "0 do txn [[:write 1 2]]; 0 do txn [[:read 1 nil]]; 0 do txn [[:read 1 nil]] -> [[:read 1 2]]",
             "--ignore-nil-reads",
             "",
         ),
@@ -172,7 +172,8 @@ fn a_flag_is_named_only_if_it_changes_the_verdict() {
             "",
         ),
     ] {
-        assert_check(&edn(script), "", 1, &format!("valid with {flag}"));
+        let code = if flag == "--independent" { 2 } else { 1 };
+        assert_check(&edn(script), "", code, &format!("valid with {flag}"));
         assert_proven(&edn(script), &format!("{flag} {value}"), 0);
     }
     let broken = edn("0 do read nil -> 7; 0 do write 1; 0 do read nil; 0 do read nil -> 7");
@@ -238,7 +239,7 @@ fn a_write_that_completes_with_the_value_read_needs_a_rule() {
 }
 
 #[test]
-fn a_pass_that_tested_nothing_has_a_warning() {
+fn a_history_that_tested_nothing_is_unknown() {
     for (script, warning) in [
         ("", "no client operations"),
         ("0 fail write 1; 1 info read nil", "no operation succeeded"),
@@ -247,16 +248,23 @@ fn a_pass_that_tested_nothing_has_a_warning() {
         ("0 do enqueue 1", "no read succeeded"),
         ("0 do txn [[:write 1 2]]", "no read succeeded"),
     ] {
-        let printed = assert_check(&edn(script), "--quiet", 0, warning);
-        assert!(printed.contains("\nwarning: h: "), "{printed}");
+        assert_check(&edn(script), "", 2, warning);
     }
+    // With a model, as Knossos needs it, the history keeps Knossos's verdict.
+    assert_check(
+        &edn("0 do write 1"),
+        "-q -m register",
+        0,
+        "warning: h: no read succeeded",
+    );
+    assert_check(&jsonl("0 do write 1"), "-m register", 2, "no read succeeded");
     let stale = jsonl("0 do write 1; 0 do write 2; 1 do read nil -> 1");
     assert_check(&stale, "", 1, "");
     assert_check(
         &stale.replace('}', ",\"time\":5}"),
         "",
-        0,
-        "warning: h: all operations have the same time",
+        2,
+        "h: all operations have the same time",
     );
     for script in [
         "0 do write 1; 1 do read nil -> 1",
@@ -324,7 +332,7 @@ fn maelstrom_broadcast_and_unique_ids_are_recognised() {
         1,
         "as did process 0",
     );
-    assert_check(&edn("0 info generate nil"), "", 2, "warning:");
+    assert_check(&edn("0 info generate nil"), "", 2, "nothing was tested");
     assert_eq!(run(&edn(ids), &["check -o r h", "verify-proof r h"]).0, 2);
 }
 

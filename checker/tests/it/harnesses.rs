@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use crate::imported::{after_write, assert_run, records};
 
 /// The file at `path` below `tests/harnesses`.
-fn sample(path: &str) -> String {
+pub(crate) fn sample(path: &str) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/harnesses");
     fs::read_to_string(folder.join(path)).expect("a sample")
 }
 
 /// Gives the records call and return times that do not overlap, and returns them as JSON Lines.
-fn in_sequence(records: impl IntoIterator<Item = Value>) -> String {
+pub(crate) fn in_sequence(records: impl IntoIterator<Item = Value>) -> String {
     let timed = (1..).zip(records).map(|(at, mut record)| {
         (record["call"], record["return"]) = (json!(10 * at), json!(10 * at + 5));
         record.to_string() + "\n"
@@ -24,7 +24,7 @@ fn in_sequence(records: impl IntoIterator<Item = Value>) -> String {
 }
 
 /// A history of MIT 6.5840. Each step is `put VALUE VERSION ERR` or `get VALUE VERSION ERR`, where `-` is no value.
-fn mit(steps: &str) -> String {
+pub(crate) fn mit(steps: &str) -> String {
     in_sequence(steps.split("; ").map(|step| {
         let [f, value, version, error] = step.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{step:?} is not a step");
@@ -46,7 +46,7 @@ fn mit(steps: &str) -> String {
 /// Asserts that `check` with `flags` exits with `code` and prints `expected`, that `verify-proof` accepts the results,
 /// and that the history has the same verdict after `convert`.
 #[track_caller]
-fn assert_proven(files: &[&str], flags: &str, code: i32, expected: &str) {
+pub(crate) fn assert_proven(files: &[&str], flags: &str, code: i32, expected: &str) {
     assert_run(files, &format!("check {flags} a"), code, expected);
     let verify = format!("check {flags} a -o r; verify-proof {flags} r a");
     assert_run(files, &verify, 0, "holds");
@@ -61,20 +61,25 @@ fn assert_proven(files: &[&str], flags: &str, code: i32, expected: &str) {
 const MIT: &str = "--rename 0=get,1=put";
 
 #[test]
-fn versioned_put_is_a_cas() {
+fn versioned_puts_follow_the_model_of_the_course() {
     let both_succeed = sample("versioned-put-ignored/history.json");
-    assert_proven(&[&both_succeed], MIT, 1, "count as a cas");
+    assert_proven(&[&both_succeed], MIT, 1, "versioned-kv");
     for (steps, code) in [
         (
             "get - 0 ErrNoKey; put a 0 OK; put b 0 ErrVersion; put c 1 OK; get c 2 OK",
             0,
         ),
         (
-            "put a 1 ErrNoKey; put a 0 OK; put - 1 OK; get - 2 OK; put b 2 OK",
+            "put a 1 ErrVersion; put a 0 OK; put - 1 OK; get - 2 OK; put b 2 OK",
             0,
         ),
         ("put a 0 ErrMaybe; get a 1 OK; put b 1 OK", 0),
-        ("put a 0 ErrMaybe; put b 0 OK; get b 1 OK", 0),
+        ("put a 0 OK; put b 0 ErrMaybe; get a 1 OK", 0),
+        ("put a 0 ErrMaybe; put b 0 OK; get b 1 OK", 1),
+        ("put a 0 ErrMaybe; get - 0 ErrNoKey", 1),
+        ("put b 1 ErrMaybe; put a 0 OK; get b 2 OK", 1),
+        ("put a 1 ErrNoKey", 1),
+        ("put a 0 OK; put b 0 ErrWrongLeader", 1),
         ("put a 0 ErrMaybe; put b 0 ErrVersion; put c 1 OK", 0),
         ("put a 3 OK", 1),
         ("put a 0 ErrVersion", 1),
@@ -85,7 +90,7 @@ fn versioned_put_is_a_cas() {
         ("put a 0 OK; get - 0 ErrNoKey", 1),
     ] {
         let history = mit(steps);
-        assert_proven(&[&history], MIT, code, "count as a cas");
+        assert_proven(&[&history], MIT, code, "");
         if code == 1 {
             assert_run(&[&history], &format!("minimize {MIT} a -o m; check m"), 1, "");
         }
@@ -125,7 +130,7 @@ fn ignored_fields_are_named_at_any_depth() {
     let table = "op,value,old,version,call,return,status\nput,1,7,0,1,2,ok\nget,1,,1,3,4,ok";
     assert_run(&[table], "check a", 0, "ignored: old, version\n");
     let events = "{:process 0 :type :invoke :f :write :value 1 :if {:version 3}}";
-    assert_run(&[events], "check a", 0, "ignored: if.version\n");
+    assert_run(&[events], "check a", 2, "ignored: if.version\n");
 }
 
 #[test]
@@ -142,12 +147,12 @@ fn document_with_a_value_field_stays_whole() {
 }
 
 #[test]
-fn not_found_is_a_failed_read_with_a_hint() {
+fn not_found_needs_a_flag() {
     let behind_proxy = sample("not-found-was-legal/history.edn");
     assert_run(
         &[&behind_proxy],
         "check a",
-        0,
+        2,
         "invalid with --missing-key-error 'Not Found'",
     );
     for error in [
@@ -161,7 +166,8 @@ fn not_found_is_a_failed_read_with_a_hint() {
         let record = records(&format!(r#""op":"get","error":"{error}""#), "a");
         let last_word = error.rsplit(' ').next().expect("a word");
         for history in [lines, array, cas, record] {
-            assert_proven(&[&history], "", 0, "invalid with --missing-key-error");
+            assert_run(&[&history], "check a", 2, "invalid with --missing-key-error");
+            assert_proven(&[&history], "--literal-responses", 0, "");
             assert_proven(&[&history], &format!("--missing-key-error {last_word}"), 1, "");
         }
     }
@@ -170,20 +176,18 @@ fn not_found_is_a_failed_read_with_a_hint() {
 }
 
 #[test]
-fn found_false_beside_a_result_gets_a_hint() {
+fn found_false_beside_a_zero_value_is_a_missing_key() {
     let read = "{:process 0 :type :invoke :f :read :value nil}
         {:process 0 :type :ok :f :read :value nil}
         {:process 0 :type :invoke :f :read :value nil}
         {:process 0 :type :ok :f :read :value 0 :found false}";
-    assert_run(
-        &[read],
-        "check a",
-        1,
-        "valid with --missing-key-error 'found=false'",
-    );
-    assert_run(&[read], "check --missing-key-error found=false a", 0, "");
+    let written = "{:process 0 :type :invoke :f :write :value 1}{:process 0 :type :ok :f :write :value 1}
+        {:process 0 :type :invoke :f :read :value nil}{:process 0 :type :ok :f :read :value 1}";
+    let history = format!("{read}{written}");
+    assert_run(&[&history], "check a", 0, "`found=false`");
+    assert_run(&[&history], "check --literal-responses a", 1, "");
     let cas = records(r#""op":"cas","expected":"b","new":"c","found":false"#, "a");
-    assert_run(&[&cas], "check a", 1, "valid with --mismatch-error 'found=false'");
+    assert_run(&[&cas], "check a", 2, "valid with --mismatch-error 'found=false'");
 }
 
 #[test]
@@ -205,13 +209,13 @@ fn omitted_boolean_is_false() {
         assert_run(&[&history.replace("swapped", flag)], "check a", 0, "omitempty");
     }
     let unconfirmed = records(r#""op":"put","value":"b","ok":true"#, "a");
-    assert_run(&[&unconfirmed], "check a", 1, "writes without the \"ok\"");
+    assert_run(&[&unconfirmed], "check a", 2, "--indeterminate-error 'ok=absent'");
     // No record has `swapped: true` to compare with, so an empty output may mean either success or a mismatch.
     let never_swaps = records(r#""op":"cas","value":["b","c"],"output":{}"#, "a");
     assert_run(
         &[&never_swaps],
         "check a",
-        1,
+        2,
         "valid with --mismatch-error 'swapped=absent'",
     );
 
@@ -237,23 +241,19 @@ fn http_status_is_not_an_outcome() {
     assert_proven(&[&sample("outcome-beside-http-status/history.jsonl")], "", 0, "");
     for (fields, code, expected) in [
         (r#""op":"put","value":"b","status":200"#, 1, ""),
-        (
-            r#""op":"put","value":"b","status":"204 No Content","ok":true"#,
-            1,
-            "",
-        ),
+        (r#""op":"put","value":"b","status":"204 No Content""#, 1, ""),
         (r#""op":"put","value":"b","status":503"#, 0, "indeterminate"),
         (r#""op":"put","value":"b","status":0,"outcome":"unknown""#, 0, ""),
         (
             r#""op":"put","value":"b","status":500,"outcome":"ok""#,
-            1,
-            "count as acknowledged",
+            2,
+            "--indeterminate-error 'status=500'",
         ),
         (r#""op":"get","status":404,"outcome":"ok""#, 1, ""),
-        (r#""op":"get","status":"404 Not Found""#, 0, "--missing-key-error"),
+        (r#""op":"get","status":"404 Not Found""#, 2, "--missing-key-error"),
         (
             r#""op":"cas","value":["a","b"],"status":409,"outcome":"fail""#,
-            0,
+            2,
             "--mismatch-error 'status=409'",
         ),
         (r#""op":"put","value":"b","status":7"#, 254, "status 7"),
@@ -292,7 +292,7 @@ fn merge_accepts_clients_without_a_completed_request() {
     assert_run(&[&busy, &timed_out, &idle], "check --merge a b c", 0, "skipped");
     assert_run(&[&busy, &idle], "check --merge a b", 1, "skipped");
     assert_run(&[&idle, &idle], "check --merge a b", 254, "empty");
-    assert_run(&[&timed_out], "check a", 0, "no operation succeeded");
+    assert_run(&[&timed_out], "check a", 2, "no operation succeeded");
     for quiet in [
         r#"{"op":"put","key":"x","value":"b","call":30}"#,
         r#"{"op":"put","key":"x","value":"b","call":30,"return":0}"#,
@@ -308,9 +308,9 @@ fn merge_accepts_clients_without_a_completed_request() {
 fn merge_takes_the_flags_and_defaults_of_one_file() {
     let [write, cas] = ["a", "b"].map(|name| sample(&format!("merge-refuses-cas-fail/{name}.edn")));
     assert_proven(&[&write, &cas], "--merge-with b --cas-fail mismatch", 1, "");
-    assert_proven(
+    assert_run(
         &[&write, &cas],
-        "--merge-with b",
+        "check a --merge-with b -m cas-register",
         0,
         "invalid with --cas-fail mismatch",
     );
@@ -319,7 +319,9 @@ fn merge_takes_the_flags_and_defaults_of_one_file() {
             "{{:process 1 :type :invoke :f :read :time 2}}{{:process 1 :type :ok :f :read :value {value} :time 3}}"
         )
     };
-    let log = r#"{:process 0 :type :invoke :f :get :key "k" :time 1}{:process 0 :type :ok :f :get :key "k" :value "" :time 2}"#;
+    let log = r#"{:process 0 :type :invoke :f :get :key "k" :time 1}{:process 0 :type :ok :f :get :key "k" :value "" :time 2}
+        {:process 0 :type :invoke :f :put :key "k" :value "a" :time 3}{:process 0 :type :ok :f :put :key "k" :value "a" :time 4}
+        {:process 0 :type :invoke :f :get :key "k" :time 5}{:process 0 :type :ok :f :get :key "k" :value "a" :time 6}"#;
     assert_proven(&[log], "", 0, "");
     assert_proven(&[log, log], "--merge-with b", 0, "");
     // Equal times stay concurrent, and Jepsen's registers may start at 0.

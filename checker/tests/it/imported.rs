@@ -33,16 +33,18 @@ pub(crate) fn assert_run(files: &[&str], commands: &str, code: i32, expected: &s
     last.1
 }
 
-/// A write of 3, and then an operation whose completion has the fields of `end`: as JSON Lines, and as an array.
+/// A write and a read of 3, and then an operation whose completion has the fields of `end`: as JSON Lines, and as an array.
 pub(crate) fn after_write(f: &str, value: &Value, end: &Value) -> [String; 2] {
     let mut events = [
         json!({"process": 0, "type": "invoke", "f": "write", "value": 3}),
         json!({"process": 0, "type": "ok", "f": "write", "value": 3}),
+        json!({"process": 0, "type": "invoke", "f": "read", "value": null}),
+        json!({"process": 0, "type": "ok", "f": "read", "value": 3}),
         json!({"process": 1, "type": "invoke", "f": f, "value": value}),
         json!({"process": 1, "type": "fail", "f": f, "value": value}),
     ];
     for (name, value) in end.as_object().expect("fields") {
-        events[3][name] = value.clone();
+        events[5][name] = value.clone();
     }
     [
         events.each_ref().map(Value::to_string).join("\n"),
@@ -137,7 +139,8 @@ fn unclear_response_names_the_flag_that_reverses_the_verdict() {
         ),
     ] {
         for history in after_write(f, &value, &end) {
-            assert_run(&[&history], "check a", code, flag);
+            assert_run(&[&history], "check a", 2, flag);
+            assert_run(&[&history], "check --literal-responses a", code, "");
             assert_run(
                 &[&history],
                 &format!("check {} a", flag.replace('\'', "")),
@@ -177,7 +180,7 @@ fn files_of_clients_are_merged_on_their_common_clock() {
         for (read, code) in [("x", 1), ("y", 0)] {
             let first = file(&format!("1,put,x,T10,T20\n1,get,{read},T70,T80"));
             let files = [&*first, &*other];
-            assert_run(&files, "check a b", 1 - code, "use --merge");
+            assert_run(&files, "check a b", 254, "use --merge");
             assert_run(&files, "check --merge a b", code, "");
             assert_run(
                 &files,
@@ -202,7 +205,7 @@ fn whole_runs_and_files_without_times_are_not_parts() {
 #[test]
 fn optional_fields_take_any_ordinary_form() {
     for end in [
-        json!({"node": 3, "rev": "7", "index": "3"}),
+        json!({"node": 3, "rev": "7", "index": "5"}),
         json!({"node": ["db", 80], "rev": "1-abc", "intended": 0.5}),
     ] {
         for history in after_write("read", &json!(null), &end) {
@@ -242,7 +245,7 @@ fn booleans_of_records_may_be_strings() {
         ] {
             assert_run(
                 &[&records(&format!("{fields}:{word:?}"), "a")],
-                "check a",
+                "check --literal-responses a",
                 code,
                 "",
             );
@@ -259,7 +262,8 @@ fn unapplied_cas_record_names_the_flag() {
             &format!(r#""op":"cas","value":["{expected}","c"],"applied":false"#),
             read,
         );
-        assert_run(&[&history], "check a", code, "--mismatch-error 'applied=false'");
+        assert_run(&[&history], "check a", 2, "--mismatch-error 'applied=false'");
+        assert_run(&[&history], "check --literal-responses a", code, "");
         assert_run(
             &[&history],
             "check --mismatch-error applied=false a",
@@ -270,14 +274,14 @@ fn unapplied_cas_record_names_the_flag() {
 }
 
 #[test]
-fn ignored_responses_of_write_records_get_a_warning() {
+fn unclear_responses_of_write_records_are_named() {
     let put = |field: &str| records(&format!(r#""op":"put","value":"b",{field}"#), "a");
     for (field, warning) in [
-        (r#""output":"ErrMaybe""#, "count as acknowledged"),
-        (r#""applied":false"#, "count as acknowledged"),
+        (r#""output":"ErrMaybe""#, "output=ErrMaybe"),
+        (r#""applied":false"#, "applied=false"),
         (r#""error_message":"timeout""#, "ignored: error_message"),
     ] {
-        assert_run(&[&put(field)], "check a", 1, warning);
+        assert_run(&[&put(field)], "check a", 2, warning);
     }
     for output in ["OK", "", "a", "b"] {
         let history = put(&format!(r#""output":"{output}""#));

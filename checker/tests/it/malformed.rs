@@ -222,7 +222,7 @@ fn functions_and_values_that_no_model_knows() {
 fn lines_that_are_no_events() {
     refused(
         &(HEADER.to_owned() + "{\"process\":1}\n"),
-        "h:2: the event has no \"type\"",
+        "h:2: the event has no \"type\"; to convert another shape with jq, see docs/formats.md#any-other-shape",
     );
     refused(
         &(HEADER.to_owned() + "nonsense\n"),
@@ -234,7 +234,8 @@ fn lines_that_are_no_events() {
     );
     refused(
         &(HEADER.to_owned() + "{\"type\":\"maybe\"}\n"),
-        "h:2: \"type\": \"maybe\" is not one of invoke, ok, fail, info",
+        "h:2: \"type\": \"maybe\" is not one of invoke, ok, fail, info; to convert another shape with jq, see \
+         docs/formats.md#any-other-shape",
     );
     refused(
         "{\"ordeal\":9}\n",
@@ -243,7 +244,8 @@ fn lines_that_are_no_events() {
     refused(
         "what is this?\n",
         "h:1: unknown format; expected JSON, EDN, jepsen.log, history.txt or CSV with a header, in UTF-8 or in UTF-16 \
-         with a byte order mark, and compressed only with gzip or zstd",
+         with a byte order mark, and compressed only with gzip or zstd; to convert another shape with \
+         jq, see docs/formats.md#any-other-shape",
     );
     refused(
         "[{:process 0 :type :invoke :f :read}\n",
@@ -251,7 +253,8 @@ fn lines_that_are_no_events() {
     );
     refused(
         "{:process 0 :type :what :f :read}\n",
-        "h:1:1: type what is not one of :invoke, :ok, :fail, :info",
+        "h:1:1: type what is not one of :invoke, :ok, :fail, :info; to convert another shape with jq, see \
+         docs/formats.md#any-other-shape",
     );
     refused(
         "{:process :a :type :invoke :f :read}\n{:process :a :type :ok :f :get}\n",
@@ -325,7 +328,7 @@ fn columns_of_edn() {
     );
     refused(
         &all(&[event(0, "invoke"), "{:f :read}".to_owned()]),
-        "h:1:49: the event has no :type",
+        "h:1:49: the event has no :type; to convert another shape with jq, see docs/formats.md#any-other-shape",
     );
     refused(
         "[{:process 0 :type :invoke :f :read :value}]",

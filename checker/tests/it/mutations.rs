@@ -57,6 +57,7 @@ fn write(model: M, n: usize) -> [Json; 2] {
         M::ListAppend => echo("txn", json!([["append", "k", n]])),
         M::LongFork => echo("txn", json!([["w", n, 1]])),
         M::Bank => echo("transfer", json!({"from": 0, "to": 1, "amount": n})),
+        M::VersionedKv => operation("put-if-version", json!([n - 1, n]), json!("OK")),
         M::Monotonic => operation("inc", Json::Null, json!(n)),
         M::UniqueIds => operation("generate", Json::Null, json!(n)),
         M::KafkaLog => operation("send", json!([["send", "k", n]]), json!([["send", "k", [n, n]]])),
@@ -90,6 +91,7 @@ fn read(model: M, effects: &[usize], count: usize) -> [Json; 2] {
             operation("txn", steps(&[]), steps(effects))
         }
         M::Bank => returns("read", json!([1000 - sum, sum])),
+        M::VersionedKv => returns("get", last.map_or(json!(""), |n| json!(n))),
         M::Monotonic => returns("read", json!(effects.len())),
         M::UniqueIds => returns("generate", json!(last.map(|n| n + 1))),
         M::Watch => operation(
@@ -132,6 +134,7 @@ fn history(model: M, mut header: Json, mutation: Option<Mutation>, seed: u64) ->
         M::Register
         | M::CasRegister
         | M::Kv
+        | M::VersionedKv
         | M::Lock
         | M::MultiRegister
         | M::RwRegister

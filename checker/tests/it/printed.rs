@@ -125,6 +125,11 @@ fn history(model: ModelName, seed: u64) -> History {
             r#""dequeue",null,O"#,
             r#""dequeue",null,null"#,
         ],
+        ModelName::VersionedKv => &[
+            r#""put-if-version",[0,N],"OK""#,
+            r#""put-if-version",[1,N],"ErrMaybe""#,
+            r#""get",null,O"#,
+        ],
         ModelName::Lock => &[r#""acquire",null,null"#, r#""release",null,null"#],
         ModelName::MultiRegister => &[
             r#""txn",[["w",0,N],["w",1,N]],[["w",0,N],["w",1,N]]"#,

@@ -9,7 +9,7 @@ use super::{Builder, RawEvent};
 use crate::history::pool::{Pool, Word, is_scan};
 use crate::history::repeats::{recover_request, writes};
 use crate::history::{
-    Event, EventKind, Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Process, ProcessId,
+    Event, EventKind, Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Place, Process, ProcessId,
 };
 use crate::sort::ColdSort;
 
@@ -24,6 +24,8 @@ pub(crate) struct Irregular {
     names: FxHashMap<Box<str>, ProcessId>,
     /// How many completions had no invocation.
     uninvoked: usize,
+    /// The lines that only mark a phase of the test: their number, and the first of them.
+    markers: Option<(u64, u64)>,
     /// The first line whose time went backwards.
     pub(super) backwards: Option<u64>,
 }
@@ -100,6 +102,11 @@ fn is_uninvoked(operation: Operation<'_>) -> bool {
 }
 
 impl Builder {
+    /// Skips a line that has no process and no operation.
+    pub(crate) fn skip_marker(&mut self, line: u64) {
+        self.irregular.markers.get_or_insert((0, line)).0 += 1;
+    }
+
     /// The process id for a name. A name that is a plain number stands for that id; other names get provisional ids.
     pub(crate) fn process_named(&mut self, name: &str) -> ProcessId {
         if let Some(id) = name
@@ -157,6 +164,21 @@ impl Irregular {
 
     /// Normalizes the history for checking, and adds a note for every assumption made.
     pub(super) fn resolve(&self, mut history: History) -> Result<History, HistoryError> {
+        if let Some((count, line)) = self.markers {
+            let note = format!(
+                "lines without a process and an operation are skipped ({count} in all; the first is line {line})"
+            );
+            if history.is_empty() {
+                let place = Place {
+                    file: history.file,
+                    line,
+                    column: None,
+                };
+                let flaw = Flaw::other_shape("no line has a process and an operation");
+                return Err(HistoryError::Malformed { place, flaw });
+            }
+            history.notes.push(note);
+        }
         if self.names.is_empty() && self.uninvoked == 0 && self.backwards.is_none() {
             return Ok(history);
         }
@@ -375,7 +397,7 @@ fn rebuild(mut old: History, entries: &[Entry], renumber: bool) -> Result<Histor
     builder.history.pool = std::mem::take(&mut old.pool);
     builder.history.notes = std::mem::take(&mut old.notes);
     builder.history.lacks_sessions = old.lacks_sessions.take();
-    builder.history.merged_form = old.merged_form;
+    (builder.history.merged_form, builder.history.rules) = (old.merged_form, old.rules);
     (builder.history.scale, builder.history.split) = (old.scale, old.split);
     let mut other = std::mem::take(&mut old.other);
     for entry in entries {

@@ -9,14 +9,14 @@ use std::io::Read;
 
 use rustc_hash::FxHashMap;
 
-use super::jsonl::{header_of, in_lower_case, misplaced_result, wrapper_hint};
-use super::names::is_process;
+use super::jsonl::{header_of, in_lower_case};
+use super::names::{Role, is_process, take_synonym, take_value, without_colons};
 use super::source::Source;
 use super::stamp::displayed;
 use super::{ReadOptions, Tuples, is_keyed_read, refuse_unsplit, unreadable};
 use crate::history::{
-    Builder, Event, EventKind, Flaw, Form, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
-    RawEvent, Value, Word, writes,
+    Builder, Event, EventKind, Flaw, Form, History, HistoryError, ImportRules, Name, Nanos, Place, Process,
+    ProcessId, RawEvent, Value, Word, merge, writes,
 };
 use crate::sort::ColdSort;
 use parser::{ODD_MAP, Parser, Spot, Stop};
@@ -32,8 +32,10 @@ pub(super) fn is_keyed(first: &[u8], options: &ReadOptions) -> bool {
     }
     while let Ok(Some('{')) = parser.peek() {
         let spot = parser.spot();
-        let Ok(Numbered { event, .. }) = event(&mut parser, spot, Tuples::Values, options) else {
-            return false;
+        let event = match event(&mut parser, spot, Tuples::Values, options) {
+            Ok(Some(Numbered { event, .. })) => event,
+            Ok(None) => continue,
+            Err(_) => return false,
         };
         let begins = event.kind == EventKind::Invoke && event.process != Process::Nemesis;
         if let Some(keyed) = is_keyed_read(begins, &event.f, &event.value) {
@@ -87,7 +89,10 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     parser.keeps_floats = converted;
     let close = parser.open_events().map_err(to_error)?;
     while let Some(spot) = parser.next_event(close).map_err(to_error)? {
-        let event = event(&mut parser, spot, tuples, &options).map_err(to_error)?;
+        let Some(event) = event(&mut parser, spot, tuples, &options).map_err(to_error)? else {
+            line.builder.skip_marker(spot.line);
+            continue;
+        };
         let begins = event.event.kind == EventKind::Invoke && event.event.process != Process::Nemesis;
         refuse_unsplit(tuples, begins, &event.event.f, &event.event.value)
             .map_err(|flaw| malformed(&name, spot, flaw))?;
@@ -95,11 +100,34 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
         line.builder.check_memory(spot.line)?;
     }
     let is_log = line.log == Log::Lines && tuples == Tuples::Values && !converted;
+    let is_unindexed_json =
+        parser.is_json() && matches!(&line.order, Order::File(given) if given.is_empty()) && line.same == 0;
     let mut builder = line.end()?;
     if is_log {
         builder.history.form = Form::KeyValueLog;
     }
-    builder.finish()
+    let history = builder.finish()?;
+    // The logs of several clients may have been concatenated, as in JSON Lines.
+    let is_unordered = || {
+        !history
+            .events()
+            .iter()
+            .filter(|it| it.process != Process::Nemesis)
+            .is_sorted_by_key(|it| it.time)
+    };
+    if is_unindexed_json && options.rules == ImportRules::Current && is_unordered() {
+        let notes = [
+            history.notes.clone(),
+            vec!["time goes backwards; events have no index and are ordered by time".to_owned()],
+        ];
+        if let Ok(ordered) = merge(vec![history.clone()]) {
+            return Ok(History {
+                notes: notes.concat(),
+                ..ordered
+            });
+        }
+    }
+    Ok(history)
 }
 
 /// The error for a parser that stopped.
@@ -242,9 +270,6 @@ impl Line<'_> {
     fn require_value(&mut self, event: &Event, has_value: bool, spot: Spot) -> Result<(), HistoryError> {
         if event.process == Process::Nemesis {
             return Ok(());
-        }
-        if !has_value && let Some(flaw) = misplaced_result(event.kind, &event.f, &event.other) {
-            return Err(malformed(self.name, spot, flaw));
         }
         let lacks = !has_value && (writes(&event.f) || event.f == "add");
         let lacking = match event.kind {
@@ -395,13 +420,13 @@ struct Numbered {
     has_value: bool,
 }
 
-/// Parses the event that begins at `opened`.
+/// Parses the event that begins at `opened`. Returns `None` if the map only marks a phase of the test.
 fn event<R: Read>(
     parser: &mut Parser<R>,
     opened: Spot,
     tuples: Tuples,
     options: &ReadOptions,
-) -> Result<Numbered, Stop> {
+) -> Result<Option<Numbered>, Stop> {
     let field = |flaw: String| Stop::Flaw(opened, Flaw::Field(flaw));
     let mut process = None;
     let (mut kind, mut f, mut index, mut has_value) = (None, Value::Nil, None, false);
@@ -409,7 +434,6 @@ fn event<R: Read>(
     // The first form in a verdict-relevant field that could be read only approximately. It is an error unless this is
     // a nemesis event.
     let mut defect = None;
-    let mut has_capitals = false;
     parser.skip();
     while !parser.closes('}', opened, 0)? {
         let spot = parser.spot();
@@ -433,10 +457,7 @@ fn event<R: Read>(
         }
         match name {
             Field::Process => process = Some(value),
-            Field::Type => {
-                kind = Some(self::kind(&value).map_err(field)?);
-                has_capitals = word(&value).is_some_and(|word| word.starts_with(char::is_uppercase));
-            }
+            Field::Type => kind = Some(value),
             Field::F => f = value,
             Field::Value => (event.value, has_value) = (value, true),
             Field::Key => event.key = Some(value).filter(|key| !(key.is_nil() && parser.is_json())),
@@ -453,12 +474,37 @@ fn event<R: Read>(
             Field::Node => event.node = (!value.is_nil()).then(|| value.key_text()),
             Field::Intended => event.intended = natural("a time", &value).ok().map(Nanos),
             Field::Other(name) => {
-                if process.is_none() && !options.is_legacy && is_process(&name) {
+                if process.is_none() && options.rules != ImportRules::Release05 && is_process(&name) {
                     process = Some(value.clone());
                 }
                 event.other.insert(name, value.to_json());
             }
         }
+    }
+    let has_synonyms = options.rules == ImportRules::Current && !parser.keeps_floats;
+    if has_synonyms {
+        let mut synonym = |role| take_synonym(&mut event.other, |it| it == role);
+        kind = kind.or_else(|| synonym(Role::Type));
+        f = Some(f)
+            .filter(|f| !f.is_nil())
+            .or_else(|| synonym(Role::Function))
+            .unwrap_or_default();
+        event.key = event.key.or_else(|| synonym(Role::Key));
+        if event.time == Nanos(0)
+            && let Some(time) = synonym(Role::Time)
+        {
+            event.time = displayed(&time).unwrap_or_default();
+        }
+        without_colons(&mut event.value);
+    }
+    let has_capitals = kind
+        .as_ref()
+        .and_then(word)
+        .is_some_and(|word| word.starts_with(char::is_uppercase));
+    let kind = kind.map_or(Err("the event has no :type".to_owned()), |kind| self::kind(&kind));
+    let has_operation = !f.is_nil() || event.key.is_some() || event.value.as_list().is_some();
+    if process.is_none() && !has_operation && matches!(kind, Ok(EventKind::Info) | Err(_)) {
+        return Ok(None);
     }
     let (process, process_name) = match process.unwrap_or_default() {
         Value::Nil => (Process::Client(ProcessId(0)), None),
@@ -467,8 +513,7 @@ fn event<R: Read>(
         name => (Process::Client(ProcessId(0)), Some(name.key_text())),
     };
     event.process = process;
-    event.kind =
-        kind.ok_or_else(|| field(format!("the event has no :type{}", wrapper_hint(&event.other))))?;
+    event.kind = kind.map_err(|problem| Stop::Flaw(opened, Flaw::other_shape(problem)))?;
     event.index = index.unwrap_or(0);
     let is_remark = process == Process::Nemesis
         || process_name.is_some() && event.kind == EventKind::Info && !writes(word(&f).unwrap_or_default());
@@ -480,7 +525,7 @@ fn event<R: Read>(
         Value::Str(name) if !name.is_empty() => Name::from(String::from(name)),
         Value::Nil if event.value.as_list().is_some() => Name::from("txn"),
         other if is_remark => Name::from(other.to_string()),
-        Value::Nil => return Err(field("the event has no :f".to_owned())),
+        Value::Nil => return Err(Stop::Flaw(opened, Flaw::other_shape("the event has no :f"))),
         other => return Err(field(format!("a function must be a keyword, not {other}"))),
     };
     if has_capitals && let Some(f) = in_lower_case(&event.f) {
@@ -493,6 +538,12 @@ fn event<R: Read>(
     {
         event.f = Name::from(new.to_owned());
     }
+    if has_synonyms
+        && event.value.is_nil()
+        && let Some(value) = take_value(&mut event.other, event.kind, &event.f)
+    {
+        (event.value, has_value) = (value, true);
+    }
     if tuples == Tuples::Independent
         && process != Process::Nemesis
         && let Some([key, value]) = event.value.as_list()
@@ -501,12 +552,12 @@ fn event<R: Read>(
         event.key = Some(key);
         event.value = value;
     }
-    Ok(Numbered {
+    Ok(Some(Numbered {
         event,
         given: index.is_some(),
         process_name,
         has_value,
-    })
+    }))
 }
 
 /// The fields of an event.

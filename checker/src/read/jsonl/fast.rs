@@ -305,7 +305,7 @@ impl Cells {
     fn transaction<'b>(&mut self, mut at: Cursor<'b>) -> Option<(Cell, Cursor<'b>)> {
         let start = u32::try_from(self.steps.end()).ok()?;
         pack_list(&mut at, &mut self.steps, |at, out| {
-            at.sees(b"[\"").then_some(())?;
+            (at.sees(b"[\"") && !at.sees(b"[\":")).then_some(())?;
             pack_list(at, out, |at, out| match at.peek()? {
                 b'[' => pack_list(at, out, pack_single),
                 b'{' => pack_polled(at, out),

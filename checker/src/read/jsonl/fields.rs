@@ -11,7 +11,7 @@ use crate::history::{
     Event, EventKind, Flaw, Name, Nanos, Process, ProcessId, Real, Value, is_client_function, reads, writes,
 };
 use crate::read::atom::whole;
-use crate::read::names::is_process;
+use crate::read::names::{Role, is_process, take_synonym, take_value, without_colons};
 use crate::read::stamp::{Stamp, Unit, displayed};
 
 /// The fields parsed from a line.
@@ -24,7 +24,8 @@ pub(super) struct Fields {
     pub(super) process_name: Option<Box<str>>,
     /// The value of the first field whose name is a synonym of `process`, such as `client`.
     process_alias: Option<Value>,
-    pub(super) kind: Option<EventKind>,
+    /// The type, or the word that names none.
+    pub(super) kind: Option<Result<EventKind, Box<str>>>,
     /// Whether the event's type starts with a capital letter, as in `INVOKE`. If so, the name of a built-in function is
     /// converted to lower case too.
     has_capitals: bool,
@@ -75,8 +76,7 @@ impl Fields {
             ("type", Value::Str(word)) => {
                 let kind = EventKind::from_word(&word.trim_start_matches(':').to_ascii_lowercase());
                 self.has_capitals = word.starts_with(char::is_uppercase);
-                self.kind =
-                    Some(kind.ok_or_else(|| format!("{word:?} is not one of invoke, ok, fail, info"))?);
+                self.kind = Some(kind.ok_or(word));
             }
             ("f", Value::Str(f)) => self.f = Some(f.into()),
             ("node", Value::Str(node)) => self.node = Some(node.into()),
@@ -102,6 +102,35 @@ impl Fields {
         Ok(())
     }
 
+    /// Fills in the fields that another recorder wrote under other names or in EDN's spelling.
+    pub(super) fn adopt_synonyms(&mut self) -> Result<(), Flaw> {
+        for (name, role, is_missing) in [
+            ("time", Role::Time, self.time.is_none() && self.index.is_none()),
+            ("type", Role::Type, self.kind.is_none()),
+            ("f", Role::Function, self.f.is_none()),
+            ("key", Role::Key, self.key.is_none()),
+            ("error", Role::Error, self.error.is_none()),
+        ] {
+            if is_missing && let Some(value) = take_synonym(&mut self.other, |it| it == role) {
+                self.set(name, value)
+                    .map_err(|problem| Flaw::Field(format!("{name:?}: {problem}")))?;
+            }
+        }
+        self.f = self.f.take().map(|f| f.trim_start_matches(':').to_owned());
+        self.value.iter_mut().for_each(without_colons);
+        Ok(())
+    }
+
+    /// Whether the line only marks a phase of the test, as `{"type":"info","stage":"load"}` does.
+    pub(super) fn is_marker(&self) -> bool {
+        let has_operation = match self.kind {
+            Some(Ok(EventKind::Info)) => self.f.as_deref().is_some_and(is_client_function),
+            Some(Ok(_)) => true,
+            Some(Err(_)) | None => self.f.is_some() || self.value.is_some(),
+        };
+        !has_operation && self.process.is_none() && self.process_name.is_none() && self.key.is_none()
+    }
+
     /// Converts whole floats to integers, so that `5.0` equals `5`, as it does in most languages.
     pub(super) fn equate_whole_numbers(&mut self) {
         fn equate(value: &mut Value) {
@@ -124,27 +153,44 @@ impl Fields {
         let time = self.time.ok_or_else(|| missing("time"))?;
         let time = time.is_whole().then(|| time.nanos(Unit::NANOSECONDS)).flatten();
         let time = time.ok_or_else(|| Flaw::Field("\"time\" must be a 64-bit integer".to_owned()))?;
-        self.into_event_at(index, time)
+        self.into_event_at(index, time, false)
     }
 
-    /// Converts to an event with the given index and time.
-    pub(super) fn into_event_at(self, index: u64, time: Nanos) -> Result<Event, Flaw> {
+    /// Converts to an event with the given index and time. With `has_synonyms`, another field may hold its value. That
+    /// is always so for a read without a `value`.
+    pub(super) fn into_event_at(
+        mut self,
+        index: u64,
+        time: Nanos,
+        has_synonyms: bool,
+    ) -> Result<Event, Flaw> {
+        let kind = self.kind.ok_or_else(|| missing("type"))?.map_err(|word| {
+            Flaw::other_shape(format_args!(
+                "\"type\": {word:?} is not one of invoke, ok, fail, info"
+            ))
+        })?;
         let process = self.process.ok_or_else(|| match &self.process_name {
-            None => Flaw::Field(missing("process").to_string() + &wrapper_hint(&self.other)),
+            None => missing("process"),
             Some(name) => Flaw::Field(format!(
                 "\"process\": must be a number or \"nemesis\" in a stream, not {name:?}; use `checker check` \
                  without --stream"
             )),
         })?;
-        let kind = self.kind.ok_or_else(|| missing("type"))?;
         // Elle's histories leave out the function of a transaction.
         let has_steps = matches!(&self.value, Some(Value::List(steps)) if steps.iter().all(|step| step.as_list().is_some()));
         let f = self.f.or_else(|| has_steps.then(|| "txn".to_owned()));
         let f = f.ok_or_else(|| missing("f"))?;
-        if self.value.is_none()
-            && let Some(flaw) = misplaced_result(kind, &f, &self.other)
+        let f = self
+            .has_capitals
+            .then(|| in_lower_case(&f))
+            .flatten()
+            .unwrap_or(f);
+        if self
+            .value
+            .as_ref()
+            .map_or(has_synonyms || reads(&f), |it| has_synonyms && it.is_nil())
         {
-            return Err(flaw);
+            self.value = take_value(&mut self.other, kind, &f).or(self.value);
         }
         if self.value.is_none() && process != Process::Nemesis && must_say_value(kind, &f) {
             return Err(Flaw::Field(format!(
@@ -175,38 +221,13 @@ pub(super) fn must_say_value(kind: EventKind, f: &str) -> bool {
     kind == EventKind::Invoke && writes(f)
 }
 
-/// The error for a successful read without a value whose result seems to be in another field.
-pub(in crate::read) fn misplaced_result(
-    kind: EventKind,
-    f: &str,
-    other: &serde_json::Map<String, serde_json::Value>,
-) -> Option<Flaw> {
-    if kind != EventKind::Ok || !reads(f) {
-        return None;
-    }
-    let names = ["val", "v", "values", "Value", "result", "output", "ret", "return"];
-    let name = names.into_iter().find(|name| other.contains_key(*name))?;
-    Some(Flaw::Field(format!(
-        "this {f} has no \"value\"; if {name:?} is its result, rename that field"
-    )))
-}
-
 /// Returns `f` in lower case if it names a built-in function when case is ignored, as `READ` does.
 pub(in crate::read) fn in_lower_case(f: &str) -> Option<String> {
     Some(f.to_ascii_lowercase()).filter(|f| is_client_function(f))
 }
 
-/// Returns a hint for the error message if an object that is not an event contains a list of objects, which may be the
-/// operations. Otherwise returns an empty string.
-pub(in crate::read) fn wrapper_hint(other: &serde_json::Map<String, serde_json::Value>) -> String {
-    let list = other.iter().find(|(_, value)| value[0].is_object());
-    list.map_or_else(String::new, |(name, _)| {
-        format!("; if {name:?} has the operations, rename it to \"ops\"")
-    })
-}
-
 pub(super) fn missing(what: &str) -> Flaw {
-    Flaw::Field(format!("the event has no {what:?}"))
+    Flaw::other_shape(format_args!("the event has no {what:?}"))
 }
 
 fn is_object(line: &[u8]) -> bool {
@@ -254,9 +275,6 @@ impl<'de> Visitor<'de> for FieldsReader {
         if let Some(process) = fields.process_alias.take().filter(|_| !has_process) {
             let set = fields.set("process", process);
             set.map_err(|problem| de::Error::custom(format!("the process {problem}")))?;
-        }
-        if fields.has_capitals {
-            fields.f = fields.f.map(|f| in_lower_case(&f).unwrap_or(f));
         }
         Ok(fields)
     }

@@ -20,15 +20,15 @@ use super::source::Source;
 use super::stamp::Stamp;
 use super::{Renames, malformed, unreadable};
 use crate::history::{
-    Builder, Event, FORM_VERSION, Flaw, Form, Header, History, HistoryError, Nanos, OrderBy, Pool, Process,
-    ProcessId, RawEvent, Value, Word,
+    Builder, Event, EventKind, FORM_VERSION, Flaw, Form, Header, History, HistoryError, ImportRules, Nanos,
+    OrderBy, Pool, Process, ProcessId, RawEvent, Value, Word,
 };
 use crate::sort::ColdSort;
 use blocks::{Block, Blocks};
 pub(crate) use clock::Clock;
 use fast::{Cell, PlainLine};
 use fields::Fields;
-pub(super) use fields::{in_lower_case, misplaced_result, wrapper_hint};
+pub(super) use fields::in_lower_case;
 use parsed::{Parsed, ParsedLine};
 
 /// Reads a whole history. A truncated last line, such as a killed run leaves, is skipped.
@@ -84,6 +84,11 @@ pub(crate) trait Sink: Send {
         None
     }
 
+    /// Skips a line that only marks a phase of the test. Returns `false` if it does not accept such lines.
+    fn skip_marker(&mut self, _line: u64) -> bool {
+        false
+    }
+
     /// Fails at this line if the memory limit is exceeded.
     fn check_memory(&self, _line: u64) -> Result<(), HistoryError> {
         Ok(())
@@ -110,6 +115,11 @@ impl Sink for Builder {
 
     fn process_named(&mut self, name: &str) -> Option<ProcessId> {
         Some(Builder::process_named(self, name))
+    }
+
+    fn skip_marker(&mut self, line: u64) -> bool {
+        Builder::skip_marker(self, line);
+        true
     }
 
     fn check_memory(&self, line: u64) -> Result<(), HistoryError> {
@@ -141,6 +151,7 @@ impl<'a> JsonLines<'a> {
                 line: 0,
                 clock: Clock::NotSeen,
                 is_foreign: false,
+                has_synonyms: source.options.rules == ImportRules::Current,
                 renames: source.options.renames.clone(),
             },
             blocks: Blocks::new(source),
@@ -163,6 +174,7 @@ impl<'a> JsonLines<'a> {
                         from = (from + end + 1).min(block.bytes.len());
                     }
                     self.feeder.is_foreign = header.is_none();
+                    self.feeder.has_synonyms &= header.is_none();
                     self.feeder.clock = Clock::of_first(&block.bytes[from..]);
                     self.first = Some((block, from));
                     return Ok(header);
@@ -180,9 +192,16 @@ impl<'a> JsonLines<'a> {
 
     /// The fields of the first event, unless its line is long or malformed.
     fn first_event(&self) -> Option<Fields> {
-        let lines = self.first.as_ref().map(|(block, from)| &block.bytes[*from..]);
-        let first = lines.and_then(|lines| lines.split(|&byte| byte == b'\n').next());
-        Fields::read(first.filter(|line| line.len() < 1 << 20)?).ok()
+        let (block, from) = self.first.as_ref()?;
+        let lines = block.bytes[*from..]
+            .split(|&byte| byte == b'\n')
+            .take_while(|line| line.len() < 1 << 20);
+        let mut events = lines.filter_map(|line| Fields::read(line).ok());
+        let mut first = events.find(|it| !it.is_marker())?;
+        if self.feeder.has_synonyms {
+            first.adopt_synonyms().ok()?;
+        }
+        Some(first)
     }
 
     /// Feeds every event to a sink.
@@ -254,6 +273,8 @@ struct Feeder {
     clock: Clock,
     /// Whether the file has no header, which means that another recorder wrote it.
     is_foreign: bool,
+    /// Whether fields may have other names than in Ordeal's format.
+    has_synonyms: bool,
     renames: Renames,
 }
 
@@ -322,6 +343,16 @@ impl Feeder {
     }
 
     fn odd(&mut self, mut fields: Fields, line: u64, sink: &mut impl Sink) -> Result<(), HistoryError> {
+        if self.has_synonyms {
+            let adopted = fields.adopt_synonyms();
+            adopted.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))?;
+        }
+        if (self.is_foreign || fields.kind == Some(Ok(EventKind::Info)))
+            && fields.is_marker()
+            && sink.skip_marker(line)
+        {
+            return Ok(());
+        }
         let time = self.clock.stamp(fields.time, line);
         let time = time.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))?;
         if let Some(name) = &fields.process_name {
@@ -336,7 +367,7 @@ impl Feeder {
             fields.f = Some(new.to_owned());
         }
         let index = fields.index.unwrap_or_else(|| sink.next_index());
-        let event = fields.into_event_at(index, time);
+        let event = fields.into_event_at(index, time, self.has_synonyms);
         sink.push_event(
             event.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))?,
             line,
@@ -432,7 +463,7 @@ pub(crate) fn event_of(line: &[u8], number: u64, index: u64, clock: &mut Clock) 
     let fields = Fields::read(line)?;
     let time = clock.stamp(fields.time, number)?;
     let index = fields.index.unwrap_or(index);
-    fields.into_event_at(index, time)
+    fields.into_event_at(index, time, false)
 }
 
 impl Event {

@@ -4,11 +4,12 @@ use std::io::{self, BufRead, Read};
 
 use super::marks::Marks;
 use super::python;
-use super::roles::{Role, Row};
+use super::row::Row;
 use crate::history::{Flaw, Value};
 use crate::read::atom::atom;
 use crate::read::edn::parser::Parser;
 use crate::read::limits::{LONGEST, MOST_SKIPPED, TOO_LONG, TOO_MANY_SKIPPED};
+use crate::read::names::Role;
 
 /// Where the header of a table is, and what separates its cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -227,7 +228,12 @@ impl Columns {
         }
         let mut row = Row::default();
         for (at, cell) in cells.into_iter().enumerate().take(self.roles.len()) {
-            row.keep_name(self.roles[at], || (self.names[at].clone(), Value::Nil));
+            if self.roles[at].is_some() && is_rounded(&cell) {
+                return Err(format!(
+                    "a spreadsheet has rounded the number {cell}; use the original file, or import its columns as text"
+                ));
+            }
+            row.keep_name(self.roles[at], || (self.names[at].clone(), value(cell.clone())));
             match self.roles[at] {
                 Some(Role::Reply) if self.has(Role::Return) => {
                     row.set(Role::Reply, self.number_or_value(cell));
@@ -276,6 +282,14 @@ impl Columns {
             None => Some(("value", self.values.ambiguous_point(self.separator)?)),
         }
     }
+}
+
+/// Whether a cell is a number of 12 digits or more, as a spreadsheet saves it: with at most six of them.
+fn is_rounded(cell: &str) -> bool {
+    let is_short = |digits: &str| digits.len() <= 7 && digits.replace(',', ".").parse::<f64>().is_ok();
+    let is_large = |exponent: &str| exponent.parse().is_ok_and(|it: u16| it > 10);
+    cell.split_once("E+")
+        .is_some_and(|(digits, exponent)| is_short(digits) && is_large(exponent))
 }
 
 fn is_nil(cell: &str) -> bool {

@@ -3,11 +3,13 @@
 //! Records may come in any order, so all are collected, and their events are then sorted by time. CSV may also have
 //! one row for each event.
 
+mod course;
 mod csv;
 mod marks;
+mod omissions;
 mod operation;
 mod python;
-mod roles;
+mod row;
 mod texts;
 mod timeline;
 
@@ -15,21 +17,33 @@ use std::io::BufReader;
 
 use super::edn::parser::Parser;
 use super::edn::stopped;
+use super::names::Role;
 use super::source::Source;
 use super::{LOOKED_AT, unreadable};
-use crate::history::{EventKind, Flaw, History, HistoryError, Value};
+use crate::history::{EventKind, Flaw, History, HistoryError, ImportRules, Value};
 pub(crate) use csv::Table;
 use csv::{Columns, Rows, Stop};
+pub use omissions::Omissions;
 use operation::event_kind;
-use roles::Role;
 use timeline::Timeline;
 
-/// Whether the first map of a text has a call time, and is neither a header nor an event.
+/// Whether the first map of a text has a call time, and is neither a header nor an event. Maps that only mark a phase
+/// of the test do not count.
 pub(super) fn begins_with_record(first: &[u8]) -> bool {
     let mut parser = Parser::new(first);
-    let begins = parser.open_events().and_then(|close| parser.next_event(close));
-    let Ok(Some(Ok(Value::Map(entries)))) = begins.map(|spot| spot.map(|_| parser.value(0))) else {
+    let Ok(close) = parser.open_events() else {
         return false;
+    };
+    let is_telling = |(name, _): &(Value, Value)| {
+        let name = name.as_str().unwrap_or_default();
+        name == "ordeal" || matches!(Role::of(name), Some(Role::Call | Role::Process | Role::Function))
+    };
+    let entries = loop {
+        match parser.next_event(close).map(|spot| spot.map(|_| parser.value(0))) {
+            Ok(Some(Ok(Value::Map(entries)))) if entries.iter().any(is_telling) => break entries,
+            Ok(Some(Ok(_))) => {}
+            _ => return false,
+        }
     };
     let field = |role| {
         let mut entries = entries.iter();
@@ -46,18 +60,43 @@ pub(super) fn begins_with_record(first: &[u8]) -> bool {
 }
 
 /// Reads JSON objects or EDN maps, in an array or one after another.
+///
+/// The first records usually show what the recorder leaves out. If a later one shows more, the file is read again.
 pub(super) fn read_maps(mut source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
-    let mut timeline = Timeline::new(name.clone(), &source);
-    let first = source.peek(LOOKED_AT);
-    let mut parser = Parser::new(first.map_err(|error| unreadable(name.as_deref(), error))?);
-    let close = parser.open_events().ok().flatten();
-    while let Ok(Some(_)) = parser.next_event(close)
-        && let Ok(Value::Map(entries)) = parser.value(0)
-    {
-        timeline.preview(entries);
+    let options = source.options.clone();
+    let mut omissions = options.omissions.clone();
+    let first = source
+        .peek(LOOKED_AT)
+        .map_err(|error| unreadable(name.as_deref(), error))?;
+    omissions.survey(first, &options);
+    source.can_rewind = options.rules == ImportRules::Current && !options.is_part;
+    let mut timeline = collect_maps(&mut source, &name, &omissions);
+    let may_differ = match &timeline {
+        Ok(timeline) => timeline.seen != omissions,
+        Err(error) => matches!(
+            error,
+            HistoryError::Malformed {
+                flaw: Flaw::Field(_),
+                ..
+            }
+        ),
+    };
+    if may_differ && source.can_rewind {
+        omissions.survey(source.rewind(), &options);
+        timeline = collect_maps(source.rewind(), &name, &omissions);
     }
+    drop(source);
+    timeline?.finish()
+}
+
+fn collect_maps(
+    source: &mut Source<'_>,
+    name: &Option<String>,
+    omissions: &Omissions,
+) -> Result<Timeline, HistoryError> {
+    let mut timeline = Timeline::new(name.clone(), source);
     let mut parser = Parser::new(source);
-    let stopped = |stop| stopped(&name, stop);
+    let stopped = |stop| stopped(name, stop);
     let close = parser.open_events().map_err(stopped)?;
     while let Some(spot) = parser.next_event(close).map_err(stopped)? {
         let Value::Map(entries) = parser.value(0).map_err(stopped)? else {
@@ -66,9 +105,9 @@ pub(super) fn read_maps(mut source: Source<'_>, name: Option<String>) -> Result<
         if timeline.is_empty() {
             timeline.find_unit(entries.iter().filter_map(|(name, _)| name.as_str()));
         }
-        timeline.add_map(entries, spot.line)?;
+        timeline.add_map(entries, spot.line, omissions)?;
     }
-    timeline.finish()
+    Ok(timeline)
 }
 
 /// Reads a table whose header was found.
@@ -96,7 +135,8 @@ pub(super) fn read_csv(
             .map_err(|problem| timeline.refusal(line, problem))?
         {
             None => {}
-            Some(row) if columns.has(Role::Call) => timeline.add_operation(row, line)?,
+            Some(row) if timeline.skips(&row, line) => {}
+            Some(row) if columns.has(Role::Call) => timeline.add_operation(row, line, false)?,
             Some(row) => timeline.add_event(row, line)?,
         }
     }

@@ -1,8 +1,11 @@
 //! Interprets one record: its function, its values and its outcome.
 
-use super::roles::{Role, Row};
-use crate::history::replies::{is_missing_key_code, means_missing_key, means_no_response};
-use crate::history::{EventKind, Pool, Value, is_cas, is_scan, reads, writes};
+use super::row::Row;
+use crate::history::replies::{
+    is_missing_key_code, is_plain_write, means_missing_key, means_no_error, means_no_response, unclear_fields,
+};
+use crate::history::{EventKind, ImportRules, Pool, RECIPE, Value, is_cas, is_read, is_scan, reads, writes};
+use crate::read::names::Role;
 use crate::read::{ReadOptions, Renames};
 
 /// The content of a record, without its process, key and times.
@@ -17,70 +20,14 @@ pub(super) struct Meaning {
     pub(super) assumption: Option<Assumption>,
 }
 
-/// An assumption about an ambiguous response, which the recorder may have meant differently.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Assumption {
-    /// A read's error says that the key does not exist. It counts as a read of nil.
-    MissingKey,
-    /// A read did not succeed. It is not checked, although the recorder may have meant that the key does not exist.
-    FailedRead,
-    /// An operation other than a read did not succeed. It counts as indeterminate, although the recorder may have
-    /// meant that it certainly had no effect.
-    FailedWrite,
-    /// A delete returned false. It counts as having found no key, although the recorder may have meant that it failed.
-    NothingDeleted,
-    /// A write has a response that may be an error. It counts as acknowledged.
-    IgnoredResponse,
-    /// A put has a version, as in MIT 6.5840. It counts as a cas.
-    VersionedPut,
-    /// A record lacks a boolean field, such as `ok`, that is true in the records that have it. The missing field counts
-    /// as false.
-    OmittedFalse,
-    /// A write lacks a boolean field as in `OmittedFalse`, but also has no output at all. The missing field is not
-    /// taken to be false, because the write may have succeeded.
-    UnconfirmedWrite,
-}
+/// An assumption about an ambiguous response: the records that it applies to, and what they count as.
+pub(super) type Assumption = &'static str;
 
-impl Assumption {
-    /// The warning for `count` records, the first of which is on `line`.
-    pub(super) fn note(self, count: u64, line: u64) -> String {
-        let which = format!("({count} in all; the first is on line {line})");
-        match self {
-            Assumption::MissingKey => {
-                format!("reads whose error says that the key does not exist count as reads of null {which}")
-            }
-            Assumption::FailedRead => format!(
-                "reads that returned an error or \"ok\": false are not checked {which}; if that means that the key \
-                 does not exist, record \"found\": false and no error, or a lost key goes unnoticed"
-            ),
-            Assumption::FailedWrite => format!(
-                "operations that returned an error or false count as indeterminate {which}; if they certainly had \
-                 no effect, record the status \"fail\""
-            ),
-            Assumption::IgnoredResponse => format!(
-                "writes with an unrecognized output or status, or \"applied\": false, count as acknowledged {which}; \
-                 if they failed, record the status \"fail\" or \"info\""
-            ),
-            Assumption::VersionedPut => format!(
-                "puts with a version count as a cas, as in MIT 6.5840 {which}: a key starts at version 0, and each \
-                 put requires its version and adds 1; a put without one is a plain write; if yours differ, rename \
-                 that field"
-            ),
-            Assumption::OmittedFalse => format!(
-                "an absent \"swapped\", \"found\", \"ok\" or \"applied\" counts as false where other records have \
-                 it only as true, as with Go's omitempty {which}"
-            ),
-            Assumption::UnconfirmedWrite => format!(
-                "writes without the \"ok\" or \"applied\" of the others count as acknowledged unless they have an \
-                 error {which}; if they failed, record the status \"fail\" or \"info\""
-            ),
-            Assumption::NothingDeleted => format!(
-                "deletes that returned false count as having found no key {which}; if they failed, record the status \
-                 \"fail\" or \"info\""
-            ),
-        }
-    }
-}
+const MISSING_KEY: Assumption = "reads whose error says that the key does not exist count as reads of null";
+const FAILED_WRITE: Assumption =
+    "operations that returned an error or false count as indeterminate, unless their status is \"fail\"";
+pub(super) const OMITTED_FALSE: Assumption = "an absent \"swapped\", \"found\", \"ok\" or \"applied\" counts as false where other \
+    records have it only as true, as with Go's omitempty";
 
 /// Whether the error, status or result of a register read says that the key does not exist. A result that an
 /// earlier record wrote counts as an ordinary value. An error such as "not found" counts only in a successful read.
@@ -97,8 +44,9 @@ fn found_no_key(row: &Row, f: &str, pool: &Pool, options: &ReadOptions) -> bool 
     let is_ok = row.get(Role::Status).and_then(outcome) == Some(EventKind::Ok)
         || row.get(Role::Success).and_then(truth) == Some(true);
     let error = row.get(Role::Error).and_then(Value::as_str);
-    let is_certain = is_ok || options.is_legacy || error.is_some_and(is_missing_key_code);
-    matches!(f, "read" | "get" | "r")
+    let is_certain =
+        is_ok || options.rules == ImportRules::Release05 || error.is_some_and(is_missing_key_code);
+    is_read(f)
         && (says_so(Role::Error) && is_certain
             || says_so(Role::Status)
             || says_so(Role::Output) && !was_written())
@@ -109,7 +57,7 @@ fn found_no_key(row: &Row, f: &str, pool: &Pool, options: &ReadOptions) -> bool 
 pub(super) fn outcome(value: &Value) -> Option<EventKind> {
     let word = value.as_str().filter(|word| word.len() < 16)?;
     match word.trim_start_matches(':').to_ascii_lowercase().as_str() {
-        "ok" | "success" | "succeeded" | "done" | "committed" => Some(EventKind::Ok),
+        "ok" | "success" | "succeeded" | "done" | "committed" | "found" => Some(EventKind::Ok),
         "fail" | "failed" | "failure" | "aborted" | "rejected" | "mismatch" => Some(EventKind::Fail),
         "info" | "unknown" | "indeterminate" | "timeout" | "timed-out" | "timed_out" | "timed out"
         | "error" | "pending" | "crashed" => Some(EventKind::Info),
@@ -170,7 +118,7 @@ pub(super) fn function(row: &Row, renames: &Renames) -> Result<String, String> {
             Ok(renames.apply(name.trim_start_matches(':')).to_lowercase())
         }
         None => {
-            Err("the record has a call time but no function; add \"op\" or \"f\"".to_owned())
+            Err(format!("the record has a call time but no function, such as \"op\"; {RECIPE}"))
         }
         Some(other) => Err(format!(
             "a record with call and return times must name its function, such as \"get\", not {other}"
@@ -178,10 +126,11 @@ pub(super) fn function(row: &Row, renames: &Renames) -> Result<String, String> {
     }
 }
 
-pub(super) fn error(row: &mut Row) -> Option<String> {
+pub(super) fn error(row: &mut Row, options: &ReadOptions) -> Option<String> {
     match row.take(Role::Error)? {
         Value::Nil | Value::Bool(false) | Value::Int(0) => None,
         Value::Str(text) if text.is_empty() || text.eq_ignore_ascii_case("ok") => None,
+        Value::Str(text) if means_no_error(&text) && options.rules == ImportRules::Current => None,
         Value::Str(text) => Some(text.into()),
         other => Some(other.to_string()),
     }
@@ -195,7 +144,7 @@ impl Meaning {
         pool: &Pool,
         options: &ReadOptions,
     ) -> Result<Meaning, String> {
-        let code = take_status_code(row).filter(|_| !options.is_legacy);
+        let code = take_status_code(row).filter(|_| options.rules != ImportRules::Release05);
         let is_mismatch = |word: &Value| {
             word.as_str()
                 .is_some_and(|word| word.eq_ignore_ascii_case("mismatch"))
@@ -212,21 +161,20 @@ impl Meaning {
                 input: None,
                 output: Value::Nil,
                 error: None,
-                assumption: Some(Assumption::MissingKey),
+                assumption: Some(MISSING_KEY),
             });
         }
         let is_false = row.get(Role::Status) == Some(&Value::Bool(false));
         let status = in_type.or(status(row)?);
-        let mut error = error(row).or_else(|| (is_cas(&f) && says_mismatch).then(|| "mismatch".to_owned()));
+        let mut error =
+            error(row, options).or_else(|| (is_cas(&f) && says_mismatch).then(|| "mismatch".to_owned()));
         let in_output = status
             .is_none()
             .then(|| status_in_output(row, &f, pool))
             .flatten();
         let status = status.or(in_output);
         // If the record has no error text, use its non-success status code as that text. A record with an error but no
-        // explicit outcome is indeterminate. --missing-key-error and --mismatch-error match against this text, as do
-        // the hints that suggest those flags.
-        let has_code = code.is_some();
+        // explicit outcome is indeterminate.
         error = error.or(code);
         let is = |role, wanted| row.get(role).and_then(truth) == Some(wanted);
         let returned_false = row.get(Role::Output) == Some(&Value::Bool(false));
@@ -258,45 +206,43 @@ impl Meaning {
             && (status.is_none() || is_false)
             && !is(Role::Unknown, true)
             && !error.as_deref().is_some_and(means_no_response);
-        let assumption = is_unclear.then_some(if matches!(&*f, "read" | "get" | "r") {
-            Assumption::FailedRead
-        } else {
-            Assumption::FailedWrite
-        });
-        let found_nothing = returned_false && is_delete(&f) && kind == EventKind::Ok && status.is_none();
-        let assumption = assumption.or(found_nothing.then_some(Assumption::NothingDeleted));
-        let is_unapplied = kind == EventKind::Ok && is(Role::Applied, false);
-        if is_unapplied && is_cas(&f) {
-            // Keep the reply for --mismatch-error and its hint.
-            error.get_or_insert_with(|| "applied=false".to_owned());
-        }
+        let assumption = (is_unclear && !is_read(&f)).then_some(FAILED_WRITE);
+        // Keep what may have another meaning, so that the checker can try it, and a flag can settle it.
+        let mut replies = Vec::from_iter(error);
         let is_confirmed = is(Role::Swapped, true) || is(Role::Success, true);
-        if kind == EventKind::Ok
-            && is_cas(&f)
-            && is(Role::Exists, false)
-            && !is_confirmed
-            && !options.is_legacy
-        {
-            error.get_or_insert_with(|| "found=false".to_owned());
-        }
-        // If a cas has an empty output, the recorder may have omitted `swapped: false`, but no other record confirms
-        // that. Keep the reply `swapped=absent`, so that --mismatch-error can match it.
         let answers = [Role::Output, Role::Swapped, Role::Success];
         let is_unconfirmed = row.has(Role::Output) && answers.iter().all(|&role| row.get(role).is_none());
-        if kind == EventKind::Ok && is_cas(&f) && is_unconfirmed && !options.is_legacy {
-            error.get_or_insert_with(|| "swapped=absent".to_owned());
+        let is_ok = kind == EventKind::Ok;
+        for (reply, applies) in [
+            (
+                "ok=false",
+                is_unclear && replies.is_empty() && (is_false || is(Role::Success, false)),
+            ),
+            ("applied=false", is_ok && is(Role::Applied, false)),
+            (
+                "found=false",
+                is_ok && is_cas(&f) && is(Role::Exists, false) && !is_confirmed,
+            ),
+            ("swapped=absent", is_ok && is_cas(&f) && is_unconfirmed),
+        ] {
+            replies.extend(applies.then(|| reply.to_owned()));
         }
-        let is_decided =
-            status.is_some() || row.has(Role::Success) || row.has(Role::Swapped) || kind != EventKind::Ok;
+        let is_decided = status.is_some() || row.has(Role::Success) || row.has(Role::Swapped) || !is_ok;
         let (input, output) = values(row, &f, kind, is_decided)?;
-        // A write may also return the new value or an earlier one.
-        let is_unknown = |it: &Value| {
-            it.as_str().is_some_and(|it| !it.is_empty()) && *it != output && pool.find(it).is_none()
-        };
-        let is_ignored = is_unapplied
-            || has_code && kind == EventKind::Ok
-            || !is_decided && row.get(Role::Output).is_some_and(is_unknown);
-        let assumption = assumption.or((is_ignored && writes(&f)).then_some(Assumption::IgnoredResponse));
+        if is_ok {
+            replies.append(&mut row.replies);
+            // A write may also return the new value or an earlier one.
+            let is_response =
+                |it: &&Value| it.as_str().is_none() || **it != output && pool.find(it).is_none();
+            let response = row
+                .get(Role::Output)
+                .filter(|_| !is_decided && is_plain_write(&f))
+                .filter(is_response);
+            for (path, value) in row.unused(false).chain(response.map(|it| ("output", it))) {
+                unclear_fields(path, &value.to_json(), &mut replies);
+            }
+        }
+        let error = (!replies.is_empty()).then(|| replies.join("; "));
         Ok(Meaning {
             f,
             kind,
@@ -306,35 +252,6 @@ impl Meaning {
             assumption,
         })
     }
-}
-
-/// Rewrites a put as a cas if its input has a version and its response is one of those in the MIT 6.5840 labs, such as
-/// `ErrVersion`. Returns the version that the put requires, or `None` if the row is left unchanged.
-pub(super) fn versioned_put(row: &mut Row, options: &ReadOptions) -> Option<i64> {
-    let version = row.get(Role::Version)?.as_int().filter(|it| *it >= 0)?;
-    let is_put = matches!(
-        &*function(row, &options.renames).ok()?,
-        "put" | "set" | "write" | "cas"
-    );
-    let is_mismatch = match row.get(Role::Error)?.as_str()? {
-        _ if !is_put || options.is_legacy || row.has(Role::Status) || row.has(Role::From) => return None,
-        "ErrVersion" | "ErrNoKey" => true,
-        "OK" | "ErrMaybe" | "ErrWrongLeader" | "ErrWrongGroup" => false,
-        _ => return None,
-    };
-    if is_mismatch {
-        row.set(Role::Status, "fail".into());
-        row.set(Role::Error, "mismatch".into());
-    }
-    // Go may omit an empty value.
-    let value = row
-        .take_first(&[Role::Input, Role::Value])
-        .unwrap_or_else(|| "".into());
-    row.set(Role::Input, Value::List(vec![Value::Nil, value]));
-    row.set(Role::Function, "cas".into());
-    row.take(Role::Output);
-    row.take(Role::Version);
-    Some(version)
 }
 
 /// Separates a response's status code from the operation's outcome. Replaces the row's status by its `outcome` field,
@@ -406,9 +323,9 @@ fn values(
         };
         return match row.take_first(roles) {
             _ if is_absent => Ok((None, Value::Nil)),
-            None if kind == EventKind::Ok => {
-                Err(format!("this {f} has no result; add \"value\" or \"output\""))
-            }
+            None if kind == EventKind::Ok => Err(format!(
+                "this {f} has no result, such as \"value\" or \"output\"; {RECIPE}"
+            )),
             result => Ok((None, result.unwrap_or_default())),
         };
     }
@@ -485,7 +402,7 @@ pub(super) fn argument(row: &mut Row, f: &str) -> Result<Value, String> {
         }
         None if writes(f) => row
             .take(Role::From)
-            .ok_or_else(|| format!("this {f} has no \"value\"")),
+            .ok_or_else(|| format!("this {f} has no \"value\"; {RECIPE}")),
         value => Ok(value.unwrap_or_default()),
     }
 }

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
+use super::course::{of_course, put_as_cas};
+use super::omissions::Omissions;
 use super::operation::{
-    Assumption, Meaning, argument, error, event_kind, function, is_delete, only_writes, outcome, result,
-    truth, versioned_put,
+    Assumption, Meaning, OMITTED_FALSE, argument, error, event_kind, function, is_delete, only_writes,
+    outcome, result,
 };
-use super::roles::{Role, Row, is_zero, unit_of};
+use super::row::{Row, is_zero};
 use super::texts::{self, Types, is_number};
 use crate::history::replies::may_read_nil;
 use crate::history::{
-    Builder, COUNTED_VERSIONS, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Outcome,
-    ProcessId, RawEvent, TimeScale, Value, Word, is_scan, reads, request_of, writes,
+    Builder, COUNTED_VERSIONS, Event, EventKind, Flaw, Form, Header, History, HistoryError, ImportRules,
+    Nanos, Outcome, ProcessId, RECIPE, RawEvent, TimeScale, Value, Word, is_scan, reads, request_of, writes,
 };
 use crate::read::ignored::Ignored;
+use crate::read::names::{Role, unit_of, without_colons};
 use crate::read::stamp::{Stamp, Unit};
 use crate::read::{ReadOptions, Source};
-
-/// The booleans that Go's `omitempty` leaves out when they are false.
-const FLAGS: [Role; 4] = [Role::Exists, Role::Success, Role::Swapped, Role::Applied];
 
 /// The events of a table, in the order of its rows.
 pub(super) struct Timeline {
@@ -37,9 +37,8 @@ pub(super) struct Timeline {
     /// The time unit given by the names of the time columns, as in `call_ms`.
     unit: Option<Unit>,
     options: ReadOptions,
-    /// For each function and each flag in [`FLAGS`], whether the flag is true in every record that has it, among those
-    /// passed to [`Self::preview`].
-    always_true: BTreeMap<(String, Role), bool>,
+    /// What the records that were added show about omitted fields.
+    pub(super) seen: Omissions,
     ignored: Ignored,
     /// For each assumption, the number of records that needed it and the line of the first.
     assumptions: BTreeMap<Assumption, (u64, u64)>,
@@ -81,7 +80,7 @@ impl Timeline {
             has_times: None,
             unit: None,
             options: source.options.clone(),
-            always_true: BTreeMap::new(),
+            seen: Omissions::default(),
             ignored: Ignored::default(),
             assumptions: BTreeMap::new(),
         }
@@ -100,39 +99,48 @@ impl Timeline {
         self.builder.malformed(line, Flaw::Field(problem.into()))
     }
 
-    /// Updates `always_true` with the [`FLAGS`] of one record. It is called for the first records of a file before any
-    /// record is added, so that a flag that is omitted early can be recognized as false.
-    pub(super) fn preview(&mut self, entries: Vec<(Value, Value)>) {
-        let row = Row::of_map(entries, &self.options, &self.builder.history.pool).unwrap_or_default();
-        let f = function(&row, &self.options.renames).unwrap_or_default();
-        for flag in FLAGS {
-            if let Some(is_true) = row.get(flag).and_then(truth) {
-                *self.always_true.entry((f.clone(), flag)).or_insert(true) &= is_true;
-            }
-        }
+    /// Skips a row that only marks a phase of the test. Returns whether it is one.
+    pub(super) fn skips(&mut self, row: &Row, line: u64) -> bool {
+        let roles = [Role::Call, Role::Process, Role::Function, Role::Key, Role::Value];
+        let is_marker = roles.iter().all(|&role| row.get(role).is_none());
+        is_marker.then(|| self.builder.skip_marker(line)).is_some()
     }
 
     /// Adds a JSON object or an EDN map with call and return times.
-    pub(super) fn add_map(&mut self, entries: Vec<(Value, Value)>, line: u64) -> Result<(), HistoryError> {
+    pub(super) fn add_map(
+        &mut self,
+        entries: Vec<(Value, Value)>,
+        line: u64,
+        omissions: &Omissions,
+    ) -> Result<(), HistoryError> {
+        // The source keeps the record's text, which is about this long.
+        self.builder.unpooled += entries.iter().map(|(_, value)| value.bytes()).sum::<usize>();
         let row = Row::of_map(entries, &self.options, &self.builder.history.pool);
         let mut row = row.map_err(|problem| self.refusal(line, problem))?;
+        if self.skips(&row, line) {
+            return Ok(());
+        }
         let f = function(&row, &self.options.renames).unwrap_or_default();
+        self.seen.see(&row, &f);
         let has_result = reads(&f) && !row.get(Role::Output).or(row.get(Role::Value)).is_none_or(is_zero);
         let stated = row.get(Role::Outcome).or(row.get(Role::Status)).and_then(outcome);
         let is_settled = has_result || matches!(stated, Some(EventKind::Fail | EventKind::Info));
-        for flag in FLAGS {
-            let is_omitted = !row.has(flag) && self.always_true.get(&(f.clone(), flag)) == Some(&true);
-            if !is_omitted || is_settled || self.options.is_legacy {
+        for flag in omissions.omitted(&row, &f) {
+            if is_settled || self.options.rules == ImportRules::Release05 {
                 continue;
             }
+            // A write that has no output at all may have succeeded.
             if writes(&f) && !row.has(Role::Output) {
-                self.assume(Assumption::UnconfirmedWrite, line);
+                row.replies.push(format!(
+                    "{}=absent",
+                    if flag == Role::Applied { "applied" } else { "ok" }
+                ));
             } else {
                 row.set(flag, Value::Bool(false));
-                self.assume(Assumption::OmittedFalse, line);
+                self.assume(OMITTED_FALSE, line);
             }
         }
-        self.add_operation(row, line)
+        self.add_operation(row, line, omissions.has_versions)
     }
 
     fn assume(&mut self, assumption: Assumption, line: u64) {
@@ -150,21 +158,36 @@ impl Timeline {
         }
     }
 
-    /// Adds a record with call and return times.
-    pub(super) fn add_operation(&mut self, mut row: Row, line: u64) -> Result<(), HistoryError> {
+    /// Adds a record with call and return times. `has_versions` says whether the history is one of MIT 6.5840.
+    pub(super) fn add_operation(
+        &mut self,
+        mut row: Row,
+        line: u64,
+        has_versions: bool,
+    ) -> Result<(), HistoryError> {
         let (call, returned) = interval(&row).map_err(|problem| self.refusal(line, problem))?;
-        self.has_return |= returned.is_some() || row.get(Role::Status).or(row.get(Role::Outcome)).is_some();
-        let version = versioned_put(&mut row, &self.options);
-        let meaning = Meaning::of(
-            &mut row,
-            returned.is_some(),
-            &self.builder.history.pool,
-            &self.options,
-        )
-        .map_err(|problem| self.refusal(line, problem))?;
+        self.has_return |=
+            row.has(Role::Return) || row.get(Role::Status).or(row.get(Role::Outcome)).is_some();
+        let version = put_as_cas(&mut row, &self.options);
+        if version.is_some() {
+            self.builder.history.declare(COUNTED_VERSIONS, true.into());
+        }
+        let is_of_course = has_versions && self.options.rules == ImportRules::Current;
+        let meaning = match is_of_course
+            .then(|| of_course(&mut row, returned.is_some(), &self.options))
+            .flatten()
+        {
+            Some(meaning) => meaning,
+            None => Meaning::of(
+                &mut row,
+                returned.is_some(),
+                &self.builder.history.pool,
+                &self.options,
+            )
+            .map_err(|problem| self.refusal(line, problem))?,
+        };
         (self.is_paired, self.has_times) = (true, Some(true));
-        let as_cas = version.map(|_| Assumption::VersionedPut);
-        for assumption in meaning.assumption.into_iter().chain(as_cas) {
+        if let Some(assumption) = meaning.assumption {
             self.assume(assumption, line);
         }
         let mut completion = self.entry(&mut row, line, meaning.kind, &meaning.f, meaning.output);
@@ -175,7 +198,10 @@ impl Timeline {
             time: call,
             kind: EventKind::Invoke,
             value: match meaning.input {
-                Some(input) => pool.add(input),
+                Some(mut input) => {
+                    without_colons(&mut input);
+                    pool.add(input)
+                }
                 None if meaning.f == "inc" => Word::NIL,
                 None => request_of(pool, &meaning.f, completion.value),
             },
@@ -201,7 +227,7 @@ impl Timeline {
         let kind =
             event_kind(&kind).ok_or_else(|| format!("type {kind} is not one of invoke, ok, fail, info"))?;
         if row.get(Role::Function).is_none() || row.get(Role::Process).is_none() {
-            return Err("the event has no process or no function".to_owned());
+            return Err(format!("the event has no process or no function; {RECIPE}"));
         }
         let outcomes = [Role::Status, Role::Outcome, Role::Success];
         if outcomes.iter().any(|&role| row.get(role).is_some()) {
@@ -217,7 +243,7 @@ impl Timeline {
         };
         let value = value.ok_or("the table has no \"value\" column")?;
         let mut entry = self.entry(row, line, kind, &f, value);
-        entry.error = error(row).map(|error| self.text(&error));
+        entry.error = error(row, &self.options).map(|error| self.text(&error));
         let time = row
             .get(Role::Time)
             .map(|time| stamp("the time", time))
@@ -234,7 +260,8 @@ impl Timeline {
         Ok(entry)
     }
 
-    fn entry(&mut self, row: &mut Row, line: u64, kind: EventKind, f: &str, value: Value) -> Entry {
+    fn entry(&mut self, row: &mut Row, line: u64, kind: EventKind, f: &str, mut value: Value) -> Entry {
+        without_colons(&mut value);
         self.ignore_rest(row, f);
         let actor = match row.get(Role::Process) {
             None => Actor::Unnamed,
@@ -320,21 +347,17 @@ impl Timeline {
             return Err(self.refusal(1, "the table has no rows"));
         };
         if self.is_paired && !self.has_return && !self.options.is_part {
-            let problem =
-                "no operation has a return time beside its call time; name it \"return\" or \"end\"";
+            let problem = format!("no operation has a return time beside its call time; {RECIPE}");
             return Err(self.refusal(first.line, problem));
         }
         for (assumption, &(count, line)) in &self.assumptions {
-            self.builder.history.notes.push(assumption.note(count, line));
+            let note = format!("{assumption} ({count} in all; the first is on line {line})");
+            self.builder.history.notes.push(note);
         }
         self.builder
             .history
             .notes
             .extend(std::mem::take(&mut self.ignored).note());
-        if self.assumptions.contains_key(&Assumption::VersionedPut) {
-            let header = &mut self.builder.history.header;
-            header.other.insert(COUNTED_VERSIONS.to_owned(), true.into());
-        }
         let is_indexed = self.entries.iter().all(|entry| entry.index.is_some());
         if self.is_paired {
             self.order_each_process();
@@ -462,7 +485,8 @@ fn stamp(what: &str, value: &Value) -> Result<Stamp, String> {
 fn interval(row: &Row) -> Result<(Stamp, Option<Stamp>), String> {
     let call = stamp(
         "the call time",
-        row.get(Role::Call).ok_or("the record has no call time")?,
+        row.get(Role::Call)
+            .ok_or_else(|| format!("the record has no call time; {RECIPE}"))?,
     )?;
     let is_never = |time: &&Value| {
         let word = time.as_str().unwrap_or_default().trim_start_matches(['#', '+']);

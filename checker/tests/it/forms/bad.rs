@@ -52,7 +52,14 @@ fn a_million_processes_and_a_million_open_operations() {
     assert_eq!(word(&history, &CheckOptions::default()), "legal");
     let some: String = lines.split_inclusive('\n').take(100_000).collect();
     let streamed = Monitor::stream(some.as_bytes(), None, |_| Ok(CheckOptions::default()));
-    assert_eq!(streamed.expect("judged").verdict.exit_code(), 0);
+    let verdict = streamed.expect("judged").verdict;
+    assert!(
+        matches!(
+            verdict,
+            checker::Verdict::Unknown(checker::Limit::NoEvidence { .. })
+        ),
+        "{verdict:?}"
+    );
     let stats = checker::stats::Stats::of(&history);
     assert_eq!((stats.concurrency.max, stats.processes), (1_000_000, 1_000_000));
 }

@@ -212,10 +212,14 @@ fn no_operation_line_is_dropped_silently() {
 #[test]
 fn a_value_under_another_name_is_not_nil() {
     for history in [
-        "{:process 0 :type :invoke :f :write :val 1}\n{:process 0 :type :ok :f :write :val 1}",
-        "{:process 0 :type :invoke :f :write :val 1}",
         "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :result 1}",
         "{\"process\":0,\"type\":\"invoke\",\"f\":\"get\"}\n{\"process\":0,\"type\":\"ok\",\"f\":\"get\",\"val\":1}",
+    ] {
+        assert_eq!(verdict(history), "illegal", "{history}");
+    }
+    for history in [
+        "{:process 0 :type :invoke :f :write :data 1}\n{:process 0 :type :ok :f :write :data 1}",
+        "{:process 0 :type :invoke :f :write :data 1}",
         "{\"op\":\"get\",\"answer\":1,\"call\":1,\"return\":2}",
         "op,data,call,return\nput,1,1,2",
     ] {
@@ -374,12 +378,7 @@ fn a_definite_answer_is_read_as_such_or_warned_about() {
             "illegal",
             "count as reads of null",
         ),
-        (
-            "get",
-            r#""Ok":false,"Err":"etcd: key not found""#,
-            "legal",
-            "are not checked",
-        ),
+        ("get", r#""Ok":false,"Err":"etcd: key not found""#, "legal", ""),
         (
             "get",
             r#""Ok":true,"Err":"etcd: key not found""#,
@@ -393,10 +392,10 @@ fn a_definite_answer_is_read_as_such_or_warned_about() {
             "count as reads of null",
         ),
         ("get", r#""Value":"","Found":false"#, "illegal", ""),
-        ("get", r#""Value":"","Ok":false"#, "legal", "are not checked"),
-        ("get", r#""Err":"leader not found""#, "legal", "are not checked"),
+        ("get", r#""Value":"","Ok":false"#, "legal", ""),
+        ("get", r#""Err":"leader not found""#, "legal", ""),
         ("get", r#""Err":"context deadline exceeded""#, "legal", ""),
-        ("put", r#""Err":"ErrVersion""#, "legal", "count as indeterminate"),
+        ("put", r#""Err":"ErrConflict""#, "legal", "count as indeterminate"),
         ("put", r#""Ok":false"#, "legal", "count as indeterminate"),
         ("put", r#""Status":"unknown""#, "legal", ""),
     ] {
@@ -470,7 +469,7 @@ fn tables_keep_intervals_and_values() {
         ("0,put,1,,5,4", "h:2: the return time is before"),
         ("0,put,1,,1,2 0,get,,1,3", "h:3: the row has 5 cells"),
         ("0,put,1,,soon,4", "h:2: the call time must be"),
-        ("0,put,1,,1,", "h:2: no operation has a return time"),
+        ("0,put,1,,1.7672E+18,1.7672E+18", "h:2: a spreadsheet has rounded"),
         (
             "0,put,1,,1,2 0,get,,1,\"1,000\",\"1,200\"",
             "h:1: the time \"1,000\"",

@@ -279,11 +279,11 @@ fn results_of_another_shape_are_refused_and_other_types_are_named() {
         (register([json!(7), json!([7])]), 1, "no client ever wrote"),
         (
             register([json!("7"), json!("7")]),
-            1,
-            "only types make this history invalid",
+            2,
+            "record each value with one type",
         ),
         (
-            json!([["inc", null, 4, {"4": 1}], ["read", null, null, {"4": 1}]]),
+            json!([["inc", null, 4, {"5": 1}], ["read", null, null, {"4": 1}]]),
             254,
             ":1: this inc returned",
         ),
@@ -294,17 +294,17 @@ fn results_of_another_shape_are_refused_and_other_types_are_named() {
         ),
         (
             json!([["add", null, 1, 1], ["read", null, null, ["1"]]]),
-            1,
+            2,
             "\"1\" (line 3)",
         ),
-        (json!([["set", 1, 5, 5], ["get", "1", null, 5]]), 1, "only types"),
+        (json!([["set", 1, 5, 5], ["get", "1", null, 5]]), 2, "one type"),
         (
             json!([
                 ["txn", null, [["append", 1, 1]], [["append", 1, 1]]],
                 ["txn", null, [["r", 1, null]], [["r", 1, ["1"]]]]
             ]),
-            1,
-            "only types",
+            2,
+            "one type",
         ),
     ] {
         let (exit, printed) = run(&["check"], &events(&operations));
@@ -314,14 +314,14 @@ fn results_of_another_shape_are_refused_and_other_types_are_named() {
         );
     }
     let (exit, printed) = run(&["check"], &events(&register([json!("7"), json!("8")])));
-    assert!(exit == 1 && !printed.contains("only types"), "{printed}");
+    assert!(exit == 1 && !printed.contains("one type"), "{printed}");
 }
 
 #[test]
 fn a_wrapper_must_have_one_known_list() {
     let record = json!([{"op": "get", "value": 1, "call": 1, "return": 2}]);
     for (wrapper, words) in [
-        (json!({"steps": record}), "rename it to \"ops\""),
+        (json!({"steps": record}), "any-other-shape"),
         (json!({"events": record, "ops": record}), "a second list"),
     ] {
         for text in [format!("{wrapper}"), format!("{wrapper:#}")] {

@@ -86,10 +86,9 @@ fn a_header_alone_is_an_empty_history() {
     fs::write(&empty, "{\"ordeal\":1,\"model\":\"kv\"}\n").expect("a file");
     for command in READING {
         let expected = match command {
-            ["minimize" | "cut", ..] => 254,
+            ["cut", ..] => 254,
             ["verify-proof", ..] => continue,
-            // Without reads, staleness is unknown.
-            [.., "stale-bound"] => 2,
+            ["check" | "minimize" | "explain" | "follow", ..] => 2,
             _ => 0,
         };
         let output = checker(&[command, &[&empty]].concat());
@@ -99,7 +98,7 @@ fn a_header_alone_is_an_empty_history() {
 
 #[test]
 fn a_bad_file_among_good_ones_hides_nothing() {
-    let (legal, illegal) = (own("cut-off.jsonl"), own("stale-read.jsonl"));
+    let (legal, illegal) = (own("touching-intervals.jsonl"), own("stale-read.jsonl"));
     let output = checker(&["check", "-q", &legal, "/no/such/file", &illegal]);
     assert_eq!(output.status.code(), Some(254), "{output:?}");
     assert_eq!(

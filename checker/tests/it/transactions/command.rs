@@ -182,10 +182,7 @@ fn a_history_in_which_nothing_succeeded_is_unknown() {
         for outcome in ["info", "fail"] {
             let (code, printed) = proven(&(event("invoke") + &event(outcome)), &["--model", model]);
             assert_eq!(code, 2, "{model}: {printed}");
-            assert!(
-                printed.lines().any(|line| line.starts_with("warning: ")),
-                "{printed}"
-            );
+            assert!(printed.contains("no operation succeeded"), "{printed}");
         }
     }
 }

@@ -1,157 +1,8 @@
-//! What a column or field means, by its name.
+//! The fields of one record, by their meaning.
 
-use crate::history::{Pool, Value, is_scan};
-use crate::read::names::{is_process, letters};
-use crate::read::stamp::Unit;
+use crate::history::{ImportRules, Pool, Value, is_scan};
+use crate::read::names::{ROLES, Role};
 use crate::read::{ReadOptions, Renames};
-
-/// The meaning of a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
-    Process,
-    Call,
-    Return,
-    /// `return` or `response`: the return time, or the output if another column has that time.
-    Reply,
-    Time,
-    Index,
-    /// The type of an event, a status or a function, depending on its value.
-    Type,
-    Function,
-    Key,
-    /// The argument of a write, or the result of a read.
-    Value,
-    Input,
-    Output,
-    /// How the operation ended, or the status code of its response.
-    Status,
-    /// How the operation ended. It overrides the status.
-    Outcome,
-    Success,
-    /// Whether a cas found the value that it expected.
-    Swapped,
-    /// Whether a write took effect. False does not say why it did not.
-    Applied,
-    Unknown,
-    Exists,
-    Error,
-    /// The value that a failed cas found.
-    Current,
-    Rev,
-    /// The version that the key must have for a write to succeed. A field named `version` gets this role only if it is
-    /// nested in the record's input.
-    Version,
-    Node,
-    Prefix,
-    Limit,
-    /// What a cas expects, the account that a transfer takes from, or the start of a range.
-    From,
-    To,
-    Amount,
-}
-
-const ROLES: usize = Role::Amount as usize + 1;
-
-impl Role {
-    /// Case, spaces and punctuation in a name do not matter.
-    pub(super) fn of(name: &str) -> Option<Role> {
-        let name = letters(name);
-        Some(match &*name {
-            name if is_process(name) => Role::Process,
-            "return" | "ret" | "returned" | "response" => Role::Reply,
-            "time" | "timestamp" | "ts" | "t" | "timens" => Role::Time,
-            "index" => Role::Index,
-            "type" | "kind" | "event" => Role::Type,
-            "f" | "fn" | "func" | "function" | "op" | "operation" | "optype" | "opname" | "operationtype"
-            | "method" | "action" | "command" | "cmd" => Role::Function,
-            "key" | "k" | "register" => Role::Key,
-            "value" | "val" | "v" => Role::Value,
-            "input" | "in" | "arg" | "args" | "argument" | "request" | "inputvalue" | "writevalue" => {
-                Role::Input
-            }
-            "output" | "out" | "result" | "res" | "returnvalue" | "retval" | "outputvalue" | "readvalue" => {
-                Role::Output
-            }
-            "status" | "state" => Role::Status,
-            "outcome" => Role::Outcome,
-            "ok" | "success" | "succeeded" => Role::Success,
-            "swapped" => Role::Swapped,
-            "applied" => Role::Applied,
-            "unknown" | "indeterminate" | "timeout" | "timedout" => Role::Unknown,
-            "exists" | "found" => Role::Exists,
-            "error" | "err" | "exception" => Role::Error,
-            "from" | "expected" | "expect" | "old" | "oldvalue" | "arg1" => Role::From,
-            "to" | "new" | "newvalue" | "arg2" => Role::To,
-            "current" => Role::Current,
-            "rev" => Role::Rev,
-            "node" => Role::Node,
-            "prefix" => Role::Prefix,
-            "limit" => Role::Limit,
-            "amount" => Role::Amount,
-            name => return Role::of_time(name),
-        })
-    }
-
-    /// A call or return time, such as `start_ns`, `t_end` or `invokedAt`.
-    fn of_time(name: &str) -> Option<Role> {
-        const AFFIXES: [&str; 15] = [
-            "",
-            "t",
-            "ts",
-            "time",
-            "timestamp",
-            "at",
-            "s",
-            "sec",
-            "seconds",
-            "ms",
-            "millis",
-            "us",
-            "micros",
-            "ns",
-            "nanos",
-        ];
-        const CALL: [&str; 10] = [
-            "call",
-            "called",
-            "start",
-            "started",
-            "invoke",
-            "invoked",
-            "invocation",
-            "begin",
-            "sent",
-            "request",
-        ];
-        const RETURN: [&str; 12] = [
-            "return",
-            "returned",
-            "ret",
-            "end",
-            "ended",
-            "finish",
-            "finished",
-            "complete",
-            "completed",
-            "completion",
-            "received",
-            "response",
-        ];
-        let is_suffix = |rest: &str| {
-            let mut units = AFFIXES.iter().filter_map(|affix| rest.strip_prefix(affix));
-            units.any(|unit| AFFIXES.contains(&unit))
-        };
-        let is_one_of = |stems: &[&str]| {
-            let mut splits = stems.iter().filter_map(|stem| name.split_once(stem));
-            splits.any(|(prefix, rest)| AFFIXES[..4].contains(&prefix) && is_suffix(rest))
-        };
-        let roles = [(&CALL[..], Role::Call), (&RETURN[..], Role::Return)];
-        roles
-            .into_iter()
-            .find(|(stems, _)| is_one_of(stems))
-            .map(|(_, role)| role)
-    }
-}
 
 /// Whether a value is one that Go gives to a field that was not set.
 pub(super) fn is_zero(value: &Value) -> bool {
@@ -160,26 +11,6 @@ pub(super) fn is_zero(value: &Value) -> bool {
 
 fn is_named(name: &Value, wanted: &str) -> bool {
     name.as_str().is_some_and(|it| it.eq_ignore_ascii_case(wanted))
-}
-
-/// Returns the time unit given by the suffix of a column name, as in `call_ms` or `endTimeMicros`. Only the names of
-/// call and return time columns count.
-pub(super) fn unit_of(name: &str) -> Option<Unit> {
-    let (name, units) = (
-        letters(name),
-        [
-            (["ts"].as_slice(), None),
-            (&["ns", "nanos"], Some(Unit::NANOSECONDS)),
-            (&["us", "micros"], Some(Unit::MICROSECONDS)),
-            (&["ms", "millis"], Some(Unit::MILLISECONDS)),
-            (&["s", "sec", "seconds"], Some(Unit::SECONDS)),
-        ],
-    );
-    let follows_time = |suffix: &&str| name.strip_suffix(suffix).and_then(Role::of_time).is_some();
-    units
-        .into_iter()
-        .find(|(suffixes, _)| suffixes.iter().any(follows_time))?
-        .1
 }
 
 /// Whether a map that a scan returned is a response object that wraps the result, rather than the keys and values
@@ -201,6 +32,8 @@ pub(super) struct Row {
     fields: [Option<Value>; ROLES],
     /// The role, path and value of each field that interpretation may not use, for the warning about ignored fields.
     names: Vec<(Option<Role>, String, Value)>,
+    /// What the record says that may mean that its operation did not succeed, as in `applied=false`.
+    pub(super) replies: Vec<String>,
 }
 
 impl Row {
@@ -225,7 +58,7 @@ impl Row {
         }
         row.settle_reply();
         if !row.separate_range(&options.renames) {
-            let pool = (!options.is_legacy).then_some(pool);
+            let pool = (options.rules != ImportRules::Release05).then_some(pool);
             let is_nested = row.flatten(Role::Input, false, pool);
             row.flatten(Role::Output, is_nested, pool);
         } else if row
