@@ -181,7 +181,7 @@ pub(super) enum Verb {
     },
     /// Kill nodes and delete their data permanently, without removing them from the cluster
     #[command(
-        after_help = "Outside the lab, it lists the data first, and asks on a terminal unless --yes is given. External and shared volumes are kept.\n\nExample: nemesis wipe n1 --for 1s"
+        after_help = "Outside the lab, it lists the data first, and needs --yes or a confirmation on the terminal. External and shared volumes are kept.\n\nExample: nemesis wipe n1 --for 1s"
     )]
     Wipe {
         /// Node names (n1,n3), or one, minority, majority, all, leader, followers
@@ -265,7 +265,7 @@ pub(super) enum Verb {
     },
     /// Kill nodes and damage their data files; undoing restarts them but does not repair the files
     #[command(
-        after_help = "Examples:\n  nemesis damage n1 truncate --bytes 100\n  nemesis damage leader bit-flip --bits 3 --for 5s"
+        after_help = "Outside the lab, it lists the data first, and needs --yes or a confirmation on the terminal.\n\nExamples:\n  nemesis damage n1 truncate --bytes 100\n  nemesis damage leader bit-flip --bits 3 --for 5s"
     )]
     Damage {
         /// Node names (n1,n3), or one, minority, majority, all, leader, followers

@@ -1,4 +1,4 @@
-//! Lists the data that a fault will delete, and asks before it is deleted outside the lab.
+//! Lists the data that a fault will delete or damage outside the lab, and requires consent for that.
 
 use super::args::Args;
 use super::bad;
@@ -14,8 +14,8 @@ use crate::fault::target::Target;
 use crate::os::confirm;
 use crate::plan::FaultPlan;
 
-fn deletes_data(kind: &FaultKind) -> bool {
-    matches!(kind, FaultKind::Wipe { .. }) || kind.is_replacement()
+fn destroys_data(kind: &FaultKind) -> bool {
+    matches!(kind, FaultKind::Wipe { .. } | FaultKind::Damage { .. }) || kind.is_replacement()
 }
 
 /// Lists what a fault deletes, and asks. A target such as `leader` is replaced by the nodes that the user agreed to.
@@ -27,7 +27,7 @@ pub(super) fn confirm_fault(
     let (Question::Apply { fault, .. } | Question::Preview { fault }) = question else {
         return Ok(());
     };
-    if !deletes_data(&fault.kind) || connection.site.is_none() {
+    if !destroys_data(&fault.kind) || connection.site.is_none() {
         return Ok(());
     }
     let effect = match connection.ask(&Question::Preview { fault: fault.clone() })? {
@@ -39,7 +39,7 @@ pub(super) fn confirm_fault(
         .into_keys()
         .chain(effect.members.into_keys())
         .collect();
-    if confirm_nodes(args, connection, &nodes)?
+    if confirm_nodes(args, connection, &nodes, &[&fault.kind])?
         && let Some(target) = fault.kind.target_mut()
     {
         *target = Target::Named(nodes);
@@ -50,10 +50,8 @@ pub(super) fn confirm_fault(
 /// Lists what the steps of a plan may delete, and asks.
 pub(super) fn confirm_plan(args: &Args, connection: &mut Connection, plan: &FaultPlan) -> anyhow::Result<()> {
     let kinds = plan.steps.iter().map(|step| &step.fault.kind);
-    let targets: Vec<&Target> = kinds
-        .filter(|kind| deletes_data(kind))
-        .filter_map(FaultKind::target)
-        .collect();
+    let kinds = Vec::from_iter(kinds.filter(|kind| destroys_data(kind)));
+    let targets = Vec::from_iter(kinds.iter().filter_map(|kind| kind.target()));
     if !targets.is_empty()
         && let Answer::Status(status) = connection.ask(&Question::Status)?
     {
@@ -63,19 +61,29 @@ pub(super) fn confirm_plan(args: &Args, connection: &mut Connection, plan: &Faul
                 .iter()
                 .all(|it| matches!(it, Target::Named(named) if !named.contains(node)))
         });
-        confirm_nodes(args, connection, &nodes)?;
+        confirm_nodes(args, connection, &nodes, &kinds)?;
     }
     Ok(())
 }
 
 /// Returns whether the user was asked.
-fn confirm_nodes(args: &Args, connection: &Connection, nodes: &[NodeId]) -> anyhow::Result<bool> {
+fn confirm_nodes(
+    args: &Args,
+    connection: &Connection,
+    nodes: &[NodeId],
+    kinds: &[&FaultKind],
+) -> anyhow::Result<bool> {
     let Some(site) = &connection.site else {
         return Ok(false);
     };
+    let only_damages = kinds.iter().all(|kind| matches!(kind, FaultKind::Damage { .. }));
     let mut list = format!("data in {site}:");
     for node in nodes {
         for line in wipe_lines(site, node).map_err(bad)? {
+            let line = match only_damages {
+                true => line.replacen("delete everything", "damage a file", 1),
+                false => line,
+            };
             list += &format!("\n  {node}: {line}");
         }
     }
@@ -86,9 +94,10 @@ fn confirm_nodes(args: &Args, connection: &Connection, nodes: &[NodeId]) -> anyh
     if args.dry_run || args.pods.yes {
         return Ok(false);
     }
-    match confirm("Delete this data? It cannot be restored.") {
+    match confirm("Continue? The data cannot be restored.") {
+        Some(true) => Ok(true),
         Some(false) => Err(bad("not confirmed; nothing was changed")),
-        answer => Ok(answer.is_some()),
+        None => Err(bad("this destroys data, so it needs a confirmation: add --yes")),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -13,7 +14,7 @@ use super::bad;
 use crate::backend::admin::Requests;
 use crate::backend::lab::{self, Forwarding, Lab, LabOptions, MAX_NODES, NodeSpec, address_of};
 use crate::control::Server;
-use crate::control::cluster_file::{BackendKind, ClusterFile, JOURNAL_NAME};
+use crate::control::cluster_file::{BackendKind, ClusterFile, FILE_NAME, JOURNAL_NAME};
 use crate::fault::node::{ClusterNode, NodeId};
 use crate::fault::record::Record;
 use crate::injector::Nemesis;
@@ -28,7 +29,18 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
             args.nodes
         )));
     }
-    std::fs::create_dir_all(&args.dir).with_context(|| format!("creating {}", args.dir.display()))?;
+    let described = args.dir.join(FILE_NAME);
+    if described.symlink_metadata().is_ok() && ClusterFile::read(&described).is_err() {
+        return Err(bad(format!(
+            "{} is in the way, and describes no cluster: move it, or choose another directory with --dir",
+            described.display()
+        )));
+    }
+    let created = std::fs::DirBuilder::new()
+        .mode(0o700)
+        .recursive(true)
+        .create(&args.dir);
+    created.with_context(|| format!("creating {}", args.dir.display()))?;
     let owner = std::process::id();
     let handle = lab::enter().map_err(bad)?;
     super::init_logging();

@@ -264,6 +264,25 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
     });
     assert_clean(&file);
     assert!(by_hand(&path, &["status"]).contains("no active faults"));
+    data_is_destroyed_only_with_consent(&path, &folder.join("n3/data/log"));
+}
+
+fn data_is_destroyed_only_with_consent(cluster: &Path, data: &Path) {
+    std::fs::write(data, "0123456789").expect("writable");
+    for fault in ["wipe n3", "damage n3 truncate --bytes 3"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_nemesis"));
+        command.arg("--cluster").arg(cluster).args(fault.split(' '));
+        let output = command.output().expect("nemesis runs");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.code() == Some(254) && errors.contains("add --yes"),
+            "{fault}: {errors}"
+        );
+        assert_eq!(std::fs::read(data).expect("still there"), b"0123456789");
+    }
+    by_hand(cluster, &["damage", "n3", "truncate", "--bytes", "3", "--yes"]);
+    assert_eq!(std::fs::read(data).expect("still there"), b"0123456");
+    by_hand(cluster, &["heal"]);
 }
 
 /// Cuts, loss and bandwidth limits are visible to probes, to the nodes and in the rules.

@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -70,7 +71,12 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
 }
 
 pub(crate) fn open_to_append(path: &Path) -> Result<File> {
-    let opened = OpenOptions::new().create(true).read(true).append(true).open(path);
+    let opened = OpenOptions::new()
+        .create(true)
+        .read(true)
+        .append(true)
+        .mode(0o600)
+        .open(path);
     opened.with_context(|| format!("cannot open {}", path.display()))
 }
 

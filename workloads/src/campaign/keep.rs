@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::Results;
-use crate::record::folder::{folders, is_run, links_named};
+use crate::record::folder::{folders, links_named};
 use crate::record::results::Validity;
-use crate::record::traffic;
+use crate::record::{functions, origin, owned, traffic};
 
 /// The number of valid runs whose small files are kept. The oldest are deleted first.
 const VALID_RUNS: usize = 50;
@@ -15,53 +15,52 @@ const VALID_RUNS: usize = 50;
 /// Deletes the large files of a valid run: its history and its nodes' directories. The verdict, report and settings are
 /// kept.
 pub(super) fn lighten(run: &Path) {
-    let Ok(entries) = fs::read_dir(run) else { return };
-    for entry in entries.flatten() {
-        let path = entry.path();
-        let directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        // Errors are ignored: leftover files do not affect the next run.
-        if directory {
-            let _ = fs::remove_dir_all(path);
-        } else if entry.file_name() == "history.jsonl" || entry.file_name() == crate::record::functions::FILE
-        {
-            let _ = fs::remove_file(path);
-        }
-    }
+    let files = ["history.jsonl", functions::FILE].map(|name| run.join(name));
+    folders(run)
+        .iter()
+        .chain(&files)
+        .for_each(|path| owned::remove(path));
 }
 
 /// Removes the nodes' data from a run's folder. Its history and the nodes' logs stay.
 pub(super) fn drop_data(run: &Path) {
     for node in folders(run) {
-        let _ = fs::remove_dir_all(node.join("data"));
+        owned::remove(&node.join("data"));
     }
 }
 
 /// Removes a run's capture and its diagram.
 pub(super) fn drop_traffic(run: &Path) {
     for name in [traffic::FILE, traffic::DIAGRAM] {
-        let _ = fs::remove_file(run.join(name));
+        owned::remove(&run.join(name));
     }
 }
 
 /// Removes the oldest of these valid runs, keeping the last [`VALID_RUNS`].
 pub(super) fn thin_out(valid: &[PathBuf]) {
-    // Stop at the first missing run: earlier calls have removed all older ones.
-    for old in valid.iter().rev().skip(VALID_RUNS).take_while(|old| old.exists()) {
-        let _ = fs::remove_dir_all(old);
+    // Stop at the first run without results: earlier calls have removed all older ones.
+    for old in valid
+        .iter()
+        .rev()
+        .skip(VALID_RUNS)
+        .take_while(|old| old.join("results.json").exists())
+    {
+        owned::remove(old);
     }
 }
 
-/// Removes the runs in `store` that are not `known`, which a killed command left incomplete. Keeps directories that are
-/// not runs, and runs that found a violation before they could be recorded.
+/// Removes the runs in `store` that are not `known`, which a killed command left incomplete. Keeps the user's
+/// directories and copies of runs, and runs that found a violation before they could be recorded.
 pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
     let links = ["latest", "current"]
         .into_iter()
         .flat_map(|name| links_named(store, name));
     for slot in links.filter(|link| link.extension().is_some()) {
-        let _ = fs::remove_file(slot);
+        owned::remove(&slot);
     }
+    let is_copy = |run: &Path| run.join(origin::FILE).exists() && origin::directory(run).is_none();
     let unknown = folders(store).into_iter().flat_map(|test| folders(&test));
-    for run in unknown.filter(|run| !known.contains(run) && is_run(run)) {
+    for run in unknown.filter(|run| !known.contains(run) && owned::is_ours(run) && !is_copy(run)) {
         if Results::read(&run).is_ok_and(|results| results.valid == Validity::Invalid) {
             nemesis::say!(
                 "kept {}: it is invalid, but is not in the journal and is not counted",
@@ -77,45 +76,54 @@ pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
 pub(crate) fn forget(store: &Path, run: &Path) {
     for link in ["latest", "current"].map(|name| store.join(name)) {
         if fs::read_link(&link).is_ok_and(|target| store.join(target) == run) {
-            let _ = fs::remove_file(link);
+            owned::remove(&link);
         }
     }
-    let _ = fs::remove_dir_all(run);
+    owned::remove(run);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Makes run `number` in `store`, with this verdict.
+    fn run(store: &Path, number: usize, valid: bool) -> PathBuf {
+        let run = store.join(format!("t/20261229T150452.{number:03}Z"));
+        fs::create_dir_all(run.join("n1")).expect("made");
+        fs::write(run.join("history.jsonl"), "{}").expect("written");
+        fs::write(
+            run.join("results.json"),
+            format!(r#"{{"ordeal":1,"valid":{valid}}}"#),
+        )
+        .expect("written");
+        run
+    }
+
     #[test]
-    fn what_nobody_knows_goes_and_what_is_large() {
+    fn sweep_removes_only_unknown_runs_without_a_violation() {
         let folder = tempfile::tempdir().expect("a folder");
         let store = folder.path();
-        for (run, results) in [
-            ("t/1", "{}"),
-            ("t/2", "{}"),
-            ("t/4", r#"{"valid":false}"#),
-            ("u/3", "{}"),
-        ] {
-            fs::create_dir_all(store.join(run).join("n1")).expect("made");
-            fs::write(store.join(run).join("history.jsonl"), "{}").expect("written");
-            fs::write(store.join(run).join("results.json"), results).expect("written");
-        }
+        let [known, unknown, invalid, copy] =
+            [(1, true), (2, true), (3, false), (4, true)].map(|(number, valid)| run(store, number, valid));
+        let stamp = r#"{"kind":"run","stamp":"of another folder","directory":"."}"#;
+        fs::write(copy.join(origin::FILE), stamp).expect("written");
         fs::create_dir_all(store.join("exp/checkpoints")).expect("made");
-        std::os::unix::fs::symlink("t/2", store.join("current")).expect("linked");
-        sweep(store, &BTreeSet::from([store.join("t/1"), store.join("u/3")]));
-        assert!(!store.join("t/2").exists() && fs::read_link(store.join("current")).is_err());
-        assert!(store.join("t/1/history.jsonl").exists());
-        assert!(store.join("exp/checkpoints").exists(), "that is no run");
-        assert!(store.join("t/4/history.jsonl").exists(), "that is a violation");
-        lighten(&store.join("u/3"));
-        assert!(!store.join("u/3/history.jsonl").exists() && !store.join("u/3/n1").exists());
-        assert!(store.join("u/3/results.json").exists());
-        let many: Vec<PathBuf> = (0..VALID_RUNS + 1)
-            .map(|n| store.join("v").join(n.to_string()))
-            .collect();
-        many.iter().for_each(|run| fs::create_dir_all(run).expect("made"));
+        crate::record::folder::link(store, "current", &unknown).expect("linked");
+        sweep(store, &BTreeSet::from([known.clone()]));
+        assert!(!unknown.exists() && fs::read_link(store.join("current")).is_err());
+        assert!(store.join("exp/checkpoints").exists());
+        for kept in [known, invalid, copy] {
+            assert!(kept.join("history.jsonl").exists(), "{kept:?}");
+        }
+    }
+
+    #[test]
+    fn valid_runs_lose_their_large_files_and_the_oldest_are_removed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let many = Vec::from_iter((0..=VALID_RUNS).map(|number| run(folder.path(), number, true)));
+        lighten(&many[1]);
+        assert!(!many[1].join("history.jsonl").exists() && !many[1].join("n1").exists());
         thin_out(&many);
-        assert!(!many[0].exists() && many[1].exists());
+        assert!(!many[0].exists() && many[1].join("results.json").exists());
     }
 }

@@ -124,7 +124,7 @@ Examples:
         args: ReduceArgs,
         #[command(flatten)]
         jobs: Jobs,
-        /// Run the programs of a bundle. Use this only for bundles that you trust
+        /// Run the programs of a bundle or a copied folder. Use this only for folders that you trust
         #[arg(long)]
         run_program: bool,
     },
@@ -143,7 +143,7 @@ Examples:
     /// Browse the results directory: reports, files, comparisons and the run in progress
     #[command(after_help = "\
 Examples:
-  workloads serve                            then open http://127.0.0.1:8080
+  workloads serve                            then open the address that it prints
   workloads serve --store /var/ordeal --listen 127.0.0.1:9000")]
     Serve(ServeArgs),
     /// Write a run's history and results as EDN, for Jepsen's tools

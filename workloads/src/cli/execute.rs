@@ -20,6 +20,7 @@ use crate::client::embedded;
 use crate::cluster::kubernetes::Order;
 use crate::config::{RunArgs, Settings};
 use crate::crash::Crash;
+use crate::record::owned::InTheWay;
 use crate::system::System;
 use crate::{runner, serve};
 
@@ -47,6 +48,7 @@ impl Failure {
     fn exit_code(&self) -> u8 {
         match self {
             Self::Input(_) => 254,
+            Self::Harness(error) if error.is::<InTheWay>() => 254,
             Self::Harness(_) => 255,
         }
     }

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use crate::config::latest;
 use crate::record::folder::write_whole;
+use crate::record::owned;
 
 /// Flags of `export`.
 #[derive(Debug, Clone, Args)]
@@ -42,7 +43,7 @@ pub fn run(args: &ExportArgs) -> Result<u8> {
         );
     }
     let out = args.out.as_deref().unwrap_or(&args.run);
-    fs::create_dir_all(out).with_context(|| out.display().to_string())?;
+    owned::claim(out, &["history.edn", "knossos.edn", "results.edn"])?;
     let history = History::open(&history, &Default::default())?;
     let explicit = Explicit::of(&history, &CheckOptions::default())?;
     write_history(explicit.clone(), &out.join("history.edn"))?;

@@ -75,7 +75,7 @@ pub(crate) struct CrashArgs {
     /// terminal if it came from elsewhere
     #[arg(long, value_name = "DIR", conflicts_with_all = ["workload", "writes", "known_bug", "budget", "nodes", "seed", "disk", "skip_creation", "jobs"])]
     pub(super) replay: Option<PathBuf>,
-    /// Run the programs of a bundle. Use this only for bundles that you trust
+    /// Run the programs of a bundle or a copied folder. Use this only for folders that you trust
     #[arg(long, requires = "replay")]
     pub(super) run_program: bool,
     /// For `hunt`: a limit that also covers the recording, the reductions and the stacks

@@ -52,7 +52,8 @@ use sha2::{Digest, Sha256};
 
 use crate::cluster;
 use crate::record::folder::{RunDir, write_whole};
-use crate::record::origin::{self, Consent};
+use crate::record::origin;
+use crate::record::owned;
 use crate::record::system_files::{missing_paths, with_packed_scripts};
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
@@ -105,12 +106,7 @@ impl Crash {
             // Ask even with --system: the folder also has the nodes' configuration files, which may name programs.
             let system = &*system.get_or_insert_with(|| origin::system(folder, &source.system));
             let programs = commands.as_ref().map_or(system, |commands| &commands.check);
-            let consent = if args.run_program {
-                Consent::Flag(true)
-            } else {
-                Consent::Implied
-            };
-            origin::confirm_programs(folder, programs, consent)?;
+            origin::confirm_programs(folder, programs, args.run_program)?;
         }
         let (source, subject): (_, Box<dyn Subject>) = if let Some(commands) = commands {
             let subject = CommandSubject::new(commands.clone(), args.disk.unwrap_or_default());
@@ -471,7 +467,7 @@ impl Crash {
         let original = folder
             .ancestors()
             .nth(2)
-            .filter(|dir| dir.join(RESULTS).is_file());
+            .filter(|dir| owned::is_ours(&dir.join(RESULTS)));
         let dir = match original {
             Some(dir) => RunDir::existing(dir),
             None => RunDir::create(

@@ -1,11 +1,14 @@
 //! The results directory: `store/<test>/<start time>/`, with the links `latest` and `current`.
 
-use std::os::unix::fs::symlink;
+use std::io::Write;
+use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context, Result};
 use nemesis::control::{Client, cluster_file};
+
+use super::owned;
 
 /// The environment variable that gives a run its [slot](Links::slot).
 pub(crate) const SLOT: &str = "ORDEAL_SLOT";
@@ -28,12 +31,8 @@ impl Links {
     /// Removes both links.
     pub(crate) fn remove(&self) -> Result<()> {
         for link in ["latest", "current"].map(|name| self.path(name)) {
-            match fs::remove_file(&link) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(error).with_context(|| format!("cannot remove {}", link.display()));
-                }
-                _ => {}
-            }
+            owned::require_free(&link)?;
+            owned::remove(&link);
         }
         Ok(())
     }
@@ -64,11 +63,11 @@ pub struct RunDir {
 }
 
 impl RunDir {
-    /// Creates the directory for a run of `test` that starts at `started`. Points `current` at it, unless `current`
+    /// Creates the private directory for a run of `test` that starts at `started`. Points `current` at it, unless `current`
     /// belongs to a running interactive cluster.
     ///
     /// # Errors
-    /// When the results directory cannot be written.
+    /// When the results directory cannot be written, or a file of the user's is in the place of a link.
     pub fn create(root: &Path, test: &str, started: jiff::Timestamp) -> Result<Self> {
         let what = || {
             format!(
@@ -76,6 +75,10 @@ impl RunDir {
                 root.display()
             )
         };
+        let mut current = Vec::from_iter(link_names("current"));
+        current.retain(|name| is_run(&root.join(name)) || !has_an_owner(&root.join(name)));
+        let mut links = link_names("latest").chain(current.clone());
+        links.try_for_each(|name| owned::require_free(&root.join(name)))?;
         fs::create_dir_all(root).with_context(what)?;
         let root = root.canonicalize().with_context(what)?;
         let stamp = started.strftime("%Y%m%dT%H%M%S.%3fZ").to_string();
@@ -84,7 +87,7 @@ impl RunDir {
         // Two runs may start in the same millisecond.
         let mut path = parent.join(&stamp);
         let mut again = 1;
-        while let Err(e) = fs::create_dir(&path) {
+        while let Err(e) = owned::private().create(&path) {
             if e.kind() != io::ErrorKind::AlreadyExists || again > 99 {
                 return Err(e).with_context(what);
             }
@@ -92,14 +95,8 @@ impl RunDir {
             again += 1;
         }
         super::origin::mark(&path);
-        let dir = Self { root, path };
-        for name in link_names("current") {
-            let current = dir.root.join(&name);
-            if is_run(&current) || !has_an_owner(&current) {
-                dir.link(&name).with_context(what)?;
-            }
-        }
-        Ok(dir)
+        current.iter().try_for_each(|name| link(&root, name, &path))?;
+        Ok(Self { root, path })
     }
 
     /// The directory of an earlier run, given its absolute path.
@@ -137,8 +134,8 @@ impl RunDir {
     ///
     /// # Errors
     /// When the links cannot be changed.
-    pub fn finish(&self) -> io::Result<PathBuf> {
-        link_names("latest").try_for_each(|name| self.link(&name))?;
+    pub fn finish(&self) -> Result<PathBuf> {
+        link_names("latest").try_for_each(|name| link(&self.root, &name, &self.path))?;
         self.release()?;
         Ok(self.root.join("latest"))
     }
@@ -158,18 +155,13 @@ impl RunDir {
         }
         Ok(())
     }
+}
 
-    /// Points the link `name` at this run. It is replaced by a rename, so that it is never missing.
-    fn link(&self, name: &str) -> io::Result<()> {
-        let target = self.path.strip_prefix(&self.root).unwrap_or(&self.path);
-        // Include the run's name in the name of the temporary link. The process id alone is not unique, because
-        // parallel runs in different labs (separate PID namespaces) can have the same one.
-        let run = self.path.file_name().unwrap_or_default().to_string_lossy();
-        let aside = self.root.join(format!(".{name}.{}.{run}", std::process::id()));
-        let _ = fs::remove_file(&aside);
-        symlink(target, &aside)?;
-        fs::rename(&aside, self.root.join(name))
-    }
+/// Points the link `name` in `store` at the folder `run`. The link is never missing meanwhile.
+pub(crate) fn link(store: &Path, name: &str, run: &Path) -> Result<()> {
+    let (path, target) = (store.join(name), run.strip_prefix(store)?);
+    owned::require_free(&path)?;
+    owned::replace(&path, |aside| symlink(target, aside))
 }
 
 /// Whether the directory belongs to a cluster whose owner is running, which `down` and `nemesis` must be able to find.
@@ -235,17 +227,14 @@ pub(crate) fn folders(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Writes a file atomically, by renaming a temporary file.
+/// Atomically writes a file that only its owner can read.
 ///
 /// # Errors
-/// When the file cannot be written.
+/// When the file cannot be written, or one of the user's is in its place.
 pub fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
-    let aside = path.with_extension("part");
-    // In a folder from elsewhere, it may be a link to any file.
-    let _ = fs::remove_file(&aside);
-    fs::write(&aside, bytes)
-        .and_then(|()| fs::rename(&aside, path))
-        .with_context(|| format!("cannot write {}", path.display()))
+    let mut options = fs::File::options();
+    options.write(true).create_new(true).mode(0o600);
+    owned::replace(path, |aside| options.open(aside)?.write_all(bytes))
 }
 
 #[cfg(test)]

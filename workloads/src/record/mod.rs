@@ -5,6 +5,7 @@ pub(crate) mod folder;
 pub(crate) mod functions;
 pub(crate) mod notation;
 pub(crate) mod origin;
+pub(crate) mod owned;
 pub(crate) mod program_copy;
 pub(crate) mod recorder;
 pub(crate) mod responses;

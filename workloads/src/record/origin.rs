@@ -227,20 +227,12 @@ pub(crate) fn packed_paths(folder: &Path) -> Vec<(String, PathBuf)> {
     }
 }
 
-/// What allows the programs of a folder from elsewhere to run, other than a yes on the terminal.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Consent {
-    /// There is no terminal, and it is no bundle. This is for commands that scripts already call without a flag.
-    Implied,
-    /// The value of `--run-program`. For a bundle, nothing else counts.
-    Flag(bool),
-}
-
-/// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command. If the
+/// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command. Without a
+/// terminal, or for a bundle, only `run_program` (the value of `--run-program`) allows them. If the
 /// user consents and the folder belongs to a bundle, also restores the original names and [`Attributes`] of the
 /// bundle's files.
-pub(crate) fn confirm_programs(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
-    require_consent(folder, programs, consent)?;
+pub(crate) fn confirm_programs(folder: &Path, programs: &str, run_program: bool) -> Result<()> {
+    require_consent(folder, programs, run_program)?;
     let run = run_of(folder);
     let Some(Origin::Bundle {
         files,
@@ -322,8 +314,8 @@ fn refuse_links(run: &Path, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-fn require_consent(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
-    if matches!(consent, Consent::Flag(true)) || directory(folder).is_some() {
+fn require_consent(folder: &Path, programs: &str, run_program: bool) -> Result<()> {
+    if run_program || directory(folder).is_some() {
         return Ok(());
     }
     let warning = nemesis::os::out::one_line(&format!(
@@ -337,11 +329,10 @@ fn require_consent(folder: &Path, programs: &str, consent: Consent) -> Result<()
     } else {
         confirm(&format!("{warning}. Run them?"))
     };
-    match (answer, consent) {
-        (Some(yes), _) => ensure!(yes, "not confirmed; nothing was run"),
-        (None, Consent::Implied) if !is_bundle => nemesis::complain!("note: {warning}"),
-        (None, _) => bail!("{warning}. If you trust it, add --run-program"),
-    }
+    let Some(yes) = answer else {
+        bail!("{warning}. If you trust it, add --run-program");
+    };
+    ensure!(yes, "not confirmed; nothing was run");
     Ok(())
 }
 
@@ -372,7 +363,7 @@ mod tests {
             assert_eq!(directory(&renamed.join(below)), std::env::current_dir().ok());
             assert_eq!(directory(&copy.join(below)), None);
         }
-        assert!(confirm_programs(&renamed, "s", Consent::Flag(false)).is_ok());
+        assert!(confirm_programs(&renamed, "s", false).is_ok());
     }
 
     #[test]
@@ -390,7 +381,7 @@ mod tests {
             let origin = serde_json::json!({"kind": "bundle", "files": [file]});
             fs::write(run.path().join(FILE), origin.to_string()).expect("written");
             assert_eq!(
-                confirm_programs(run.path(), "s", Consent::Flag(true)).is_ok(),
+                confirm_programs(run.path(), "s", true).is_ok(),
                 is_allowed,
                 "{link}"
             );
@@ -400,10 +391,8 @@ mod tests {
     #[test]
     fn results_are_not_written_through_links() {
         let run = tempfile::tempdir().expect("a folder");
-        for link in ["results.json", "results.part"] {
-            symlink("other", run.path().join(link)).expect("linked");
-        }
-        crate::record::folder::write_whole(&run.path().join("results.json"), b"{}").expect("written");
+        symlink("other", run.path().join("results.json")).expect("linked");
+        crate::record::folder::write_whole(&run.path().join("results.json"), b"{}").expect_err("refused");
         assert!(!run.path().join("other").exists());
     }
 
@@ -416,11 +405,9 @@ mod tests {
             r#"{"kind": "bundle", "system": "system/s.toml:v"}"#,
         )
         .expect("written");
-        for consent in [Consent::Flag(false), Consent::Implied] {
-            let error = confirm_programs(run, "s", consent).expect_err("refused");
-            assert!(error.to_string().ends_with("add --run-program"), "{error}");
-        }
-        assert!(confirm_programs(run, "s", Consent::Flag(true)).is_ok());
+        let error = confirm_programs(run, "s", false).expect_err("refused");
+        assert!(error.to_string().ends_with("add --run-program"), "{error}");
+        assert!(confirm_programs(run, "s", true).is_ok());
         assert_eq!(
             Path::new(&system(run, "/else/s.toml:v")),
             run.join("system/s.toml:v")

@@ -18,7 +18,7 @@ use super::signals::Signals;
 use crate::cluster::kubernetes::Link;
 use crate::config::Settings;
 use crate::finding::{Control, KnownBug, Trigger};
-use crate::record::folder::{link_names, write_whole};
+use crate::record::folder::{link, link_names, write_whole};
 use crate::simulation::guest;
 use crate::verdict::situation::Situations;
 use crate::verdict::{Assessment, DoubtKind};
@@ -56,10 +56,7 @@ pub(crate) fn run(config: &Settings, skips_control: bool) -> Result<u8> {
     // Campaigns and `replay store/latest` must get the run that shows the new bug.
     if let Some(folder) = FAILED.get() {
         let store = config.store.canonicalize()?;
-        for link in link_names("latest").map(|name| store.join(name)) {
-            let _ = std::fs::remove_file(&link);
-            let _ = std::os::unix::fs::symlink(folder.strip_prefix(&store).unwrap_or(folder), link);
-        }
+        link_names("latest").try_for_each(|name| link(&store, &name, folder))?;
     }
     Ok(code)
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http_body_util::channel::Channel;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, HOST, HeaderValue};
+use hyper::header::{ALLOW, HOST, HeaderValue, SET_COOKIE};
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::sync::Semaphore;
 
@@ -36,6 +36,8 @@ pub(super) struct Server {
     index: RunIndex,
     /// The accepted host names, in addition to IP addresses and `localhost`.
     names: Vec<String>,
+    /// The random text without which nothing is served.
+    pub(super) token: String,
     streams: Arc<Semaphore>,
 }
 
@@ -56,6 +58,7 @@ impl Server {
             index: RunIndex::new(root.clone()),
             root,
             names,
+            token: format!("{:032x}", rand::random::<u128>()),
             streams: Arc::new(Semaphore::new(STREAMS)),
         })
     }
@@ -64,7 +67,12 @@ impl Server {
     pub(super) async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
         let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
         let method = request.method().clone();
-        if let Some((status, why)) = guard::refuse(&method, host, &self.names) {
+        let no_token = (
+            StatusCode::FORBIDDEN,
+            "Open the address that `workloads serve` printed, with its token",
+        );
+        let no_token = (!guard::has_token(&request, &self.token)).then_some(no_token);
+        if let Some((status, why)) = guard::refuse(&method, host, &self.names).or(no_token) {
             let mut refused = whole(status, HTML, Policy::Page, error_page(why));
             if status == StatusCode::METHOD_NOT_ALLOWED {
                 refused
@@ -73,6 +81,14 @@ impl Server {
             }
             return refused;
         }
+        // A browser shares cookies among the ports of a host, so each port needs its own. `Strict` would withhold it from
+        // the links of a sandboxed report.
+        let port = host.and_then(|it| it.rsplit(':').next()?.parse::<u16>().ok());
+        let cookie = format!(
+            "ordeal-{}={}; Path=/; HttpOnly; SameSite=Lax",
+            port.unwrap_or(0),
+            self.token
+        );
         let route = Route::of(request.uri().path());
         let asked = request.uri().query().unwrap_or_default().to_owned();
         let server = self.clone();
@@ -99,6 +115,8 @@ impl Server {
                 ),
             },
         };
+        let cookie = HeaderValue::try_from(cookie).expect("the cookie is plain text");
+        response.headers_mut().insert(SET_COOKIE, cookie);
         if method == Method::HEAD {
             *response.body_mut() = Full::new(Bytes::new()).boxed_unsync();
         }

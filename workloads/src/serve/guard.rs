@@ -1,8 +1,10 @@
-//! Checks of the method and the Host header.
+//! Checks of the method, the Host header and the token.
 
 use std::net::IpAddr;
 
-use hyper::{Method, StatusCode};
+use hyper::header::COOKIE;
+use hyper::{Method, Request, StatusCode};
+use sha2::{Digest, Sha256};
 
 /// The status and message with which to reject a request, or `None` to accept it.
 pub(super) fn refuse(
@@ -27,6 +29,23 @@ pub(super) fn refuse(
             "This host name is not allowed; to allow it, start the server with --allow-host NAME",
         ))
     }
+}
+
+/// Whether the request has `token` in its query or in a cookie.
+pub(super) fn has_token<Body>(request: &Request<Body>, token: &str) -> bool {
+    let cookies = request
+        .headers()
+        .get_all(COOKIE)
+        .iter()
+        .flat_map(|it| it.to_str());
+    let mut pairs = cookies
+        .chain(request.uri().query())
+        .flat_map(|it| it.split([';', '&']));
+    // Digests are compared, so that the time taken reveals nothing about the token.
+    pairs.any(|pair| {
+        pair.split_once('=')
+            .is_some_and(|(_, it)| Sha256::digest(it) == Sha256::digest(token))
+    })
 }
 
 /// Whether `host` names this server. This prevents DNS rebinding: another site can point its name at this address, but

@@ -4,7 +4,8 @@
 //! of a run in progress updates itself.
 //!
 //! Invariants:
-//! - It listens on loopback by default, and warns otherwise, because it has no authentication.
+//! - It serves nothing without the random token in the address that it prints. A cookie carries it to later pages.
+//! - It listens on loopback by default, and warns otherwise, because it has no TLS.
 //! - No path leads out of the results directory: `route` accepts only plain names, and `files` has the kernel resolve
 //!   them beneath that directory.
 //! - Other sites cannot read its responses: a request that names another host is rejected (`guard`).
@@ -47,7 +48,7 @@ const HEAD: Duration = Duration::from_secs(10);
 /// Flags of `serve`.
 #[derive(Debug, Clone, Args)]
 pub struct ServeArgs {
-    /// Address to listen on; port 0 picks a free one. There is no authentication, so prefer loopback
+    /// Address to listen on; port 0 picks a free one. There is no TLS, so prefer loopback
     #[arg(long, default_value = "127.0.0.1:8080", value_name = "ADDRESS:PORT")]
     pub listen: SocketAddr,
     /// Also accept this name in the Host header; IP addresses and localhost are always accepted
@@ -93,10 +94,10 @@ async fn serve(server: Arc<Server>, address: SocketAddr) -> Result<()> {
         .context("cannot get the listening address")?;
     if !local.ip().is_loopback() {
         nemesis::complain!(
-            "workloads: {local} is reachable from other machines, and there is no authentication: anyone who connects can read every run, log and setting"
+            "workloads: {local} is reachable from other machines, and there is no TLS: anyone who sees the traffic can read the token and every run"
         );
     }
-    nemesis::say!("http://{local}  (Ctrl-C to stop)");
+    nemesis::say!("http://{local}/?token={}  (Ctrl-C to stop)", server.token);
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         // At the connection limit, new clients wait in the kernel's accept queue.

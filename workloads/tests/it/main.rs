@@ -1,5 +1,6 @@
 //! The integration tests of the runner. They are one program, because each program is compiled and linked separately.
 
+mod leaky;
 mod leftovers;
 mod patience;
 mod program;
@@ -34,6 +35,7 @@ mod localhost;
 mod loopback;
 mod main_uses;
 mod many;
+mod ownership;
 mod pacing;
 mod pods;
 mod released;

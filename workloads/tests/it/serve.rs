@@ -20,6 +20,7 @@ use crate::program::{folder, said, workloads};
 struct Server {
     child: Child,
     address: SocketAddr,
+    token: String,
 }
 
 impl Server {
@@ -34,15 +35,35 @@ impl Server {
         BufReader::new(child.stdout.take().expect("piped"))
             .read_line(&mut line)
             .expect("it says where it is");
-        let address = line
-            .strip_prefix("http://")
-            .and_then(|rest| rest.split_whitespace().next());
-        let address = address.and_then(|text| text.parse().ok()).expect("an address");
-        Self { child, address }
+        let url = line
+            .split_whitespace()
+            .next()
+            .and_then(|it| it.strip_prefix("http://"));
+        let (address, token) = url.and_then(|it| it.split_once("/?token=")).expect("a URL");
+        Self {
+            child,
+            address: address.parse().expect("an address"),
+            token: token.to_owned(),
+        }
+    }
+
+    /// The address that the server printed.
+    fn url(&self) -> String {
+        format!("http://{}/?token={}", self.address, self.token)
+    }
+
+    /// Like [`Self::ask_as_stranger`], with the cookie of a browser that has opened [`Self::url`].
+    fn ask(&self, request: &str) -> (u16, String, String) {
+        let cookie = format!(
+            "\r\nCookie: other=1; ordeal-{}={}\r\n",
+            self.address.port(),
+            self.token
+        );
+        self.ask_as_stranger(&request.replacen("\r\n", &cookie, 1))
     }
 
     /// Sends a raw request, and returns the status, the headers and the body.
-    fn ask(&self, request: &str) -> (u16, String, String) {
+    fn ask_as_stranger(&self, request: &str) -> (u16, String, String) {
         let mut stream = TcpStream::connect(self.address).expect("connects");
         stream.set_read_timeout(Some(PATIENCE)).expect("set");
         stream.write_all(request.as_bytes()).expect("sent");
@@ -288,6 +309,39 @@ fn where_it_cannot_serve_it_says_why() {
 }
 
 #[test]
+fn nothing_is_served_without_the_token() {
+    let dir = folder();
+    let store = store(dir.path());
+    let (server, other) = (Server::of(&store), Server::of(&store));
+    let get = |target: &str| {
+        server.ask_as_stranger(&format!(
+            "GET {target} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n",
+            server.address
+        ))
+    };
+    let paths = [
+        "file/RUN/n1/node.log",
+        "",
+        "run/RUN",
+        "live/RUN",
+        "events/RUN",
+        "compare",
+        "nothing",
+    ];
+    for path in paths.map(|it| it.replace("RUN", RUN)) {
+        for query in ["", "?token=", &format!("?token={}", other.token)] {
+            let (status, head, body) = get(&format!("/{path}{query}"));
+            assert_eq!(status, 403, "{path}{query}");
+            assert!(!(head + &body).contains(&server.token) && !body.contains("kvnode"));
+        }
+    }
+    let (status, head, body) = get(&format!("/file/{RUN}/n1/node.log?token={}", server.token));
+    assert_eq!((status, body.as_str()), (200, "a line\n"));
+    let cookie = format!("set-cookie: ordeal-{}={};", server.address.port(), server.token);
+    assert!(head.contains(&cookie), "{head}");
+}
+
+#[test]
 fn a_run_is_seen_while_it_goes_on_and_its_export_has_its_verdict() {
     let dir = folder();
     let store = dir.path().join("store");
@@ -416,6 +470,7 @@ fn the_pages_run_in_a_browser_without_complaint() {
     let browser = Browser::start().expect("Chromium and its driver are installed");
     let dir = folder();
     let server = Server::of(&store(dir.path()));
+    browser.open(&server.url());
     let pages = [
         ("runs", "/".to_owned()),
         ("run", format!("/run/{OTHER}")),
@@ -452,7 +507,7 @@ fn a_run_is_watched_in_a_browser_until_its_verdict() {
     let mut run = under_way(&store, "120s");
     let server = Server::of(&store);
     // Follow the table's link to the active run, as a user would.
-    browser.open(&format!("http://{}/", server.address));
+    browser.open(&server.url());
     let there = browser.ask("return document.querySelector('a[href^=\"/live/\"]').href");
     browser.open(there.as_str().expect("a link to the live view"));
 

@@ -10,6 +10,7 @@ use super::args::{Flags, HuntArgs};
 use super::space::Space;
 use crate::campaign::{Finished, Job, bound};
 use crate::crash::{FindingResult, Summary, unsupported};
+use crate::record::owned;
 use crate::verdict::company::{Demands, Review};
 use crate::verdict::{Assessment, DoubtKind};
 
@@ -19,7 +20,7 @@ const SHARE: u32 = 5;
 /// The stage is skipped if its share is below the first limit, and never gets more than the second.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
 /// The stage's results directory, inside the hunt's.
-const FOLDER: &str = "crash";
+pub(super) const FOLDER: &str = "crash";
 /// The file in the stage's directory that records how many seconds into the hunt the stage began.
 const BEGAN: &str = "began";
 /// The file in the stage's directory that records its [share](Planned::share), in seconds.
@@ -233,8 +234,7 @@ impl CrashStage {
     }
 
     pub(super) fn discard(out: &Path) {
-        // The directory may not exist.
-        let _ = std::fs::remove_dir_all(out.join(FOLDER));
+        owned::remove(&out.join(FOLDER));
     }
 
     /// Describes the stage's first new finding or, if it has none, the reason why the stage is inconclusive.

@@ -56,6 +56,7 @@ use super::{
 };
 use crate::config::{Settings, fuse_error};
 use crate::record::folder::{folders, write_whole};
+use crate::record::owned;
 use crate::verdict::Grade;
 use crate::verdict::company::Review;
 use crate::verdict::search::End;
@@ -184,20 +185,23 @@ impl Hunt {
             .collect();
         let out = (self.args.out.clone())
             .unwrap_or_else(|| soak::named_folder(&self.store, "hunt", &self.name(), &marks));
-        let out = (["runs", "plans"].iter())
-            .try_for_each(|name| fs::create_dir_all(out.join(name)))
-            .and_then(|()| out.canonicalize())
-            .with_context(|| {
-                format!(
-                    "cannot create {} (choose another directory with --out)",
-                    out.display()
-                )
-            })?;
+        let stages = [crash::FOLDER, started::FOLDER, crate::record::functions::FILE];
+        let outputs = [
+            "trials.jsonl",
+            "runs",
+            "plans",
+            "hunt.json",
+            "hunt.md",
+            page::PAGE,
+        ];
+        let out = owned::claim(&out, &[&outputs[..], &stages].concat())?;
+        for name in ["runs", "plans"] {
+            fs::create_dir_all(out.join(name))
+                .with_context(|| format!("cannot write to {}", out.display()))?;
+        }
         let path = out.join("trials.jsonl");
         if self.args.fresh {
-            CrashStage::discard(&out);
-            let _ = fs::remove_dir_all(out.join(started::FOLDER));
-            let _ = fs::remove_file(out.join(crate::record::functions::FILE));
+            stages.iter().for_each(|name| owned::remove(&out.join(name)));
             Journal::<Entry>::begin_anew(&path)?;
         }
         let mut journal = Journal::<Entry>::open(&path, &edition)?;

@@ -12,6 +12,7 @@ use super::{Hunt, page};
 use crate::campaign::kubernetes::{Inputs, Order, Remote, in_pod};
 use crate::campaign::{Attempts, Edition, Journal, Ran, STOPPED, Tally, Trial, Verdict, bound, soak};
 use crate::config::{JobOptions, Privilege, require_lab};
+use crate::record::owned;
 
 /// The hunts of a Job.
 #[derive(Debug)]
@@ -43,9 +44,7 @@ impl Pods {
                 .dry_run(orders(&std::path::absolute(&out)?), &out)
                 .map(|()| 0);
         }
-        let created = fs::create_dir_all(&out).and_then(|()| out.canonicalize());
-        let out = created
-            .with_context(|| format!("cannot create {} (choose another with --out)", out.display()))?;
+        let out = owned::claim(&out, &["trials.jsonl", "latest"])?;
         if hunt.args.fresh {
             Journal::<Trial>::begin_anew(&out.join("trials.jsonl"))?;
         }
@@ -139,6 +138,7 @@ impl Pods {
 /// Renames the directory of an earlier hunt, if any. The new one needs this exact path, because a pod's pages refer to
 /// it.
 fn set_aside(folder: &Path) -> Result<()> {
+    owned::require_free(folder)?;
     if folder.exists() {
         let aside = format!(
             "{}-until-{}",

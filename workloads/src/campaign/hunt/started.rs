@@ -11,6 +11,7 @@ use super::experiment::Experiment;
 use crate::campaign::experiment::Subject;
 use crate::campaign::{Ran, Results};
 use crate::record::folder::write_whole;
+use crate::record::owned;
 
 /// The folder, in that of the hunt, with a file for each such run.
 pub(super) const FOLDER: &str = "started";
@@ -26,7 +27,7 @@ pub(super) fn add(out: &Path, experiment: &Experiment) -> Result<()> {
 
 pub(super) fn remove(out: &Path, experiment: &Experiment) {
     // A file that stays behind is harmless, because its run is in the journal.
-    let _ = fs::remove_file(path(out, experiment.seed));
+    owned::remove(&path(out, experiment.seed));
 }
 
 /// The experiment and the result of the run in `folder`, if this hunt started it and it has a new finding.

@@ -13,6 +13,7 @@ use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use super::protocol::{receive, send};
+use crate::record::owned;
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -69,7 +70,8 @@ impl<W: Write> Packer<W> {
 /// Writes an archive's files below `folder`.
 pub(super) fn unpack(archive: impl Read, folder: &Path) -> Result<()> {
     let mut archive = BufReader::new(GzDecoder::new(archive));
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let created = owned::private().recursive(true).create(folder);
+    created.with_context(|| format!("cannot create {}", folder.display()))?;
     while let Some(header) = receive::<Header>(&mut archive)? {
         let path = below(folder, &header.path)?;
         let mut write = || {

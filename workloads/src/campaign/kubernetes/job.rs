@@ -8,9 +8,10 @@ use nemesis::backend::kubernetes::{Kubectl, KubectlError, PodsError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::manifest::{INSTANCE, Manifests, owned};
+use super::manifest::{self, INSTANCE, Manifests};
 use super::status::{items, text};
 use crate::record::folder::write_whole;
+use crate::record::owned;
 
 /// The requests that a campaign makes, and the manifest that allows them.
 pub(super) const PERMISSIONS: [(&str, &str); 8] = [
@@ -58,8 +59,9 @@ impl Jobs<'_> {
 
     /// The Job of an earlier command, if its pods may hold results. With `fresh`, it is deleted instead.
     pub(super) fn earlier(&self, fresh: bool) -> Result<Option<Job>> {
+        owned::claim(self.out, &[FILE, IMAGE])?;
         if fresh {
-            let _ = fs::remove_file(self.out.join(IMAGE));
+            owned::remove(&self.out.join(IMAGE));
         }
         let Ok(bytes) = fs::read(self.file()) else {
             return Ok(None);
@@ -87,7 +89,7 @@ impl Jobs<'_> {
         write_whole(&self.file(), &serde_json::to_vec(&job)?)?;
         let created = self.kubectl.create(&manifests.job).and_then(|stored| {
             let mut secrets = manifests.secrets.iter();
-            secrets.try_for_each(|secret| self.kubectl.create(&owned(secret, &stored)).map(drop))
+            secrets.try_for_each(|secret| self.kubectl.create(&manifest::owned(secret, &stored)).map(drop))
         });
         if let Err(error) = created {
             // If this fails too, the record stays, and the next command deletes the Job.

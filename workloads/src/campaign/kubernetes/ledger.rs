@@ -12,6 +12,7 @@ use super::archive::below;
 use super::protocol::PodResult;
 use crate::campaign::child::Ran;
 use crate::campaign::results::Results;
+use crate::record::folder::link;
 
 /// The exit code of a run that found a violation.
 const INVALID: Option<i32> = Some(1);
@@ -105,12 +106,10 @@ impl Ledger<'_> {
             .chain(others)
             .find(|path| !path.exists())
             .expect("endless");
-        fs::create_dir_all(path.parent().unwrap_or(self.store))
+        fs::create_dir_all(path.with_file_name(""))
             .and_then(|()| fs::rename(files, &path))
             .with_context(|| format!("cannot write {}", path.display()))?;
-        let latest = self.store.join("latest");
-        let _ = fs::remove_file(&latest);
-        let _ = std::os::unix::fs::symlink(path.strip_prefix(self.store)?, latest);
+        link(self.store, "latest", &path)?;
         Ok(path)
     }
 }

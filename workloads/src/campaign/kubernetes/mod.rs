@@ -21,7 +21,6 @@ mod status;
 mod stream;
 mod watch;
 
-use std::fs;
 use std::path::Path;
 use std::time::{Instant, SystemTime};
 
@@ -114,11 +113,13 @@ impl Remote<'_> {
             kubectl: &kubectl,
             out,
         };
+        let incoming = tempfile::TempDir::with_prefix_in(".ordeal-", out)
+            .with_context(|| format!("cannot write to {}", out.display()))?;
         let mut ledger = Ledger {
             open: orders.iter().map(|order| order.key.clone()).collect(),
             skipped: 0,
             stopped: false,
-            incoming: out.join("incoming"),
+            incoming: incoming.path().to_owned(),
             store,
             record: &mut |key, ran| record(key, ran),
         };
@@ -164,10 +165,7 @@ impl Remote<'_> {
         ledger: &mut Ledger<'_>,
         attempts: &Attempts,
     ) -> Result<Option<String>> {
-        let incoming = ledger.incoming.clone();
-        fs::create_dir_all(&incoming).with_context(|| format!("cannot create {}", incoming.display()))?;
         let end = Watch::new(jobs, job, self.options.start_timeout).run(ledger, attempts);
-        let _ = fs::remove_dir_all(incoming);
         let end =
             end.with_context(|| format!("Job {} continues; repeat the command to reattach", job.name))?;
         // The results are in, so a failure here must not hide them.

@@ -21,6 +21,7 @@ use crate::campaign::execute::fits;
 use crate::campaign::keep::lighten;
 use crate::campaign::results::Verdict;
 use crate::record::folder::write_whole;
+use crate::record::origin;
 use crate::record::system_files::files_in;
 
 /// The exit code after SIGTERM, which makes the Job replace the pod.
@@ -223,7 +224,11 @@ impl<'a> Worker<'a> {
     /// Writes the archive of a folder, and returns its size.
     fn pack(&self, folder: &Path, to: &Path) -> Result<u64> {
         let mut packer = Packer::new(BufWriter::new(File::create(to)?));
-        for file in files_in(folder)? {
+        // The pod's stamp would make the folder look like a copy that the user has made.
+        for file in files_in(folder)?
+            .into_iter()
+            .filter(|it| *it != folder.join(origin::FILE))
+        {
             let name = file.strip_prefix(folder)?;
             let is_text = file
                 .extension()

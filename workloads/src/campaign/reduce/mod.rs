@@ -28,7 +28,8 @@ use crate::config::{Settings, command_on, duration, is_in_scope, latest};
 use crate::exercise::Script;
 use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::{runs_below, write_whole};
-use crate::record::origin::{Consent, confirm_programs};
+use crate::record::origin::confirm_programs;
+use crate::record::owned;
 use crate::simulation::Onset;
 use crate::verdict::absence::{Outcome, Rate, listed};
 use forecast::Forecast;
@@ -122,12 +123,7 @@ impl Failing {
     /// Opens the run to reduce.
     pub(crate) fn open(args: &ReduceArgs, run_program: bool) -> Result<Self> {
         let subject = Subject::open(&args.run)?;
-        let consent = if run_program {
-            Consent::Flag(true)
-        } else {
-            Consent::Implied
-        };
-        confirm_programs(&subject.folder, &subject.args.system, consent)?;
+        confirm_programs(&subject.folder, &subject.args.system, run_program)?;
         Ok(Self {
             config: subject.settings()?,
             folder: subject.folder,
@@ -138,8 +134,8 @@ impl Failing {
     pub(crate) fn reduce(&self, args: &ReduceArgs, jobs: Jobs) -> Result<u8> {
         if args.fresh {
             Journal::<Tried>::begin_anew(&make(&self.folder)?.join(JOURNAL))?;
-            let _ = fs::remove_file(self.folder.join(FOLDER).join(RESULT));
-            let _ = fs::remove_file(self.folder.join(EXPLAINED));
+            owned::remove(&self.folder.join(FOLDER).join(RESULT));
+            owned::remove(&self.folder.join(EXPLAINED));
         }
         let attempts = Attempts::new()?.with_jobs(jobs);
         let Some(reduced) = reduce(&self.folder, &self.config, &args.reduction, &attempts)? else {
@@ -169,7 +165,9 @@ fn stated_cause(folder: &Path) -> Option<String> {
 }
 
 fn make(folder: &Path) -> Result<PathBuf> {
+    owned::require_free(&folder.join(FOLDER))?;
     let reduced = folder.join(FOLDER);
+    owned::claim(&reduced, &["runs", JOURNAL])?;
     fs::create_dir_all(reduced.join("runs"))
         .with_context(|| format!("cannot create {}", reduced.display()))?;
     Ok(reduced)
@@ -363,7 +361,7 @@ fn remove_leftovers(store: &Path, journal: &[Tried]) {
     super::keep::sweep(store, &known);
     for file in fs::read_dir(store).into_iter().flatten().flatten() {
         if file.file_name().to_string_lossy().starts_with(CANDIDATE) {
-            let _ = fs::remove_file(file.path());
+            owned::remove(&file.path());
         }
     }
 }

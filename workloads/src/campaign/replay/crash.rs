@@ -13,7 +13,7 @@ use super::ReplayArgs;
 use crate::campaign::{Executor, Job};
 use crate::crash::{Crash, CrashArgs, FindingResult, RESULTS, Summary, findings, is_same_bug};
 use crate::finding::{Finding, KnownBug, Signature, includes};
-use crate::record::origin::{self, Consent};
+use crate::record::origin;
 use crate::record::system_files::with_packed_scripts;
 use crate::verdict::absence::{Observation, Outcome, Rate};
 use crate::verdict::situation::Situation;
@@ -64,11 +64,7 @@ impl CrashReplay {
                     given.display()
                 )
             })?;
-        origin::confirm_programs(
-            exploration,
-            &summary.arguments.join(" "),
-            Consent::Flag(args.run_program),
-        )?;
+        origin::confirm_programs(exploration, &summary.arguments.join(" "), args.run_program)?;
         Ok(Some(Self {
             folder: exploration.join(format!("findings/{number}")),
             bug,

@@ -23,7 +23,7 @@ use super::{Attempts, Executor, Jobs};
 use crate::config::{Settings, duration, latest};
 use crate::finding::{KnownBug, Signature, principal};
 use crate::record::folder::results_below;
-use crate::record::origin::{self, Consent};
+use crate::record::origin;
 use crate::simulation::Stop;
 use crate::verdict::absence::{
     Decision, Evidence, Observation, Outcome, Rate, Required, Side, Terms, Waiver, decide, measure,
@@ -106,11 +106,7 @@ impl Replay {
             return Ok(Self::Crash(Box::new(crash)));
         }
         let mut subject = Subject::open(&folder)?;
-        origin::confirm_programs(
-            &subject.folder,
-            &subject.args.system,
-            Consent::Flag(args.run_program),
-        )?;
+        origin::confirm_programs(&subject.folder, &subject.args.system, args.run_program)?;
         ensure!(
             args.at.is_none() || subject.args.simulate,
             "--at requires a simulated finding; `workloads replay --simulate` makes one of this finding"

@@ -17,8 +17,19 @@ use super::{
     keep, reduce, timeout_of,
 };
 use crate::config::{RunArgs, Settings, command_on, duration};
+use crate::record::owned;
 use crate::verdict::company::Review;
 pub(crate) use pods::Pods;
+
+/// What `soak` and `matrix` write in their folder.
+const NAMES: [&str; 6] = [
+    "trials.jsonl",
+    "runs",
+    "soak.json",
+    "soak.md",
+    "matrix.json",
+    "matrix.md",
+];
 
 /// The estimated time that a run takes in addition to its load, for budgeting.
 const AROUND: Duration = Duration::from_secs(15);
@@ -76,14 +87,8 @@ pub struct Campaign<'a> {
 impl<'a> Campaign<'a> {
     /// Opens or creates the campaign in `out`, and removes runs that a killed command left incomplete.
     pub(super) fn open(args: &'a ManyArgs, out: &'a Path, edition: &Edition, jobs: Jobs) -> Result<Self> {
-        let runs = out.join("runs");
-        fs::create_dir_all(&runs).with_context(|| {
-            format!(
-                "cannot create {} (choose another directory with --out)",
-                out.display()
-            )
-        })?;
-        let runs = runs.canonicalize().with_context(|| out.display().to_string())?;
+        let runs = owned::claim(out, &NAMES)?.join("runs");
+        fs::create_dir_all(&runs).with_context(|| format!("cannot create {}", runs.display()))?;
         let path = out.join("trials.jsonl");
         if args.fresh {
             Journal::<Trial>::begin_anew(&path)?;

@@ -4,16 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use jiff::Timestamp;
 use nemesis::NodeId;
 use nemesis::backend::lab::{CallKind, NodeSpec, calling_thread};
 use nemesis::symbols::{is_python, is_runtime, is_tool};
@@ -55,18 +54,22 @@ impl Sample {
 pub(in crate::crash) struct Tracer {
     unwinder: Arc<Unwinder>,
     /// A temporary folder for the nodes' networks and Python's sockets.
-    folder: PathBuf,
+    folder: tempfile::TempDir,
     samples: Mutex<Vec<Sample>>,
     python_timeouts: Mutex<BTreeMap<u32, Duration>>,
 }
 
 impl Tracer {
     pub(in crate::crash) fn new() -> Result<Self> {
-        let folder =
-            std::env::temp_dir().join(format!("ordeal-stacks-{:x}", Timestamp::now().as_nanosecond()));
-        (DirBuilder::new().mode(0o700).create(&folder))
-            .and_then(|()| fs::write(folder.join("sitecustomize.py"), include_str!("sitecustomize.py")))
-            .with_context(|| format!("cannot create {}", folder.display()))?;
+        let mut builder = tempfile::Builder::new();
+        builder
+            .prefix("ordeal-stacks-")
+            .permissions(PermissionsExt::from_mode(0o700));
+        let folder = builder.tempdir().context("cannot create a temporary folder")?;
+        fs::write(
+            folder.path().join("sitecustomize.py"),
+            include_str!("sitecustomize.py"),
+        )?;
         Ok(Self {
             unwinder: Arc::default(),
             folder,
@@ -77,7 +80,7 @@ impl Tracer {
 
     /// Prepares a node for being traced.
     pub(in crate::crash) fn wrap(&self, node: &mut NodeSpec) {
-        let marker = self.folder.join(node.id.as_str());
+        let marker = self.folder.path().join(node.id.as_str());
         let main = node.main();
         let program = std::mem::replace(&mut main.program, "/bin/sh".into());
         let words = ["-c".into(), WRAPPER.into(), marker, program];
@@ -87,7 +90,7 @@ impl Tracer {
         let mut variables = std::env::vars_os()
             .chain(main.env.clone())
             .collect::<BTreeMap<_, _>>();
-        let (name, mut path) = (OsString::from("PYTHONPATH"), OsString::from(&self.folder));
+        let (name, mut path) = (OsString::from("PYTHONPATH"), OsString::from(self.folder.path()));
         if let Some(given) = variables.remove(&name).filter(|it| !it.is_empty()) {
             path.extend([OsString::from(":"), given]);
         }
@@ -144,7 +147,7 @@ impl Tracer {
         if timeout < Duration::from_millis(1) {
             return None;
         }
-        let mut socket = UnixStream::connect(self.folder.join(format!("python.{pid}"))).ok()?;
+        let mut socket = UnixStream::connect(self.folder.path().join(format!("python.{pid}"))).ok()?;
         socket.set_read_timeout(Some(timeout)).ok()?;
         socket.write_all(thread.to_string().as_bytes()).ok()?;
         let mut line = String::new();
@@ -187,7 +190,8 @@ impl Tracer {
             // A disk serves one call at a time, so its sample lies between the previous call and this one.
             let end = samples.partition_point(|sample| sample.at <= at);
             let start = previous.insert(node, end).unwrap_or(0);
-            let network = fs::read_to_string(self.folder.join(NodeId::numbered(node + 1).as_str())).ok()?;
+            let network =
+                fs::read_to_string(self.folder.path().join(NodeId::numbered(node + 1).as_str())).ok()?;
             let sample = samples
                 .get(start..end)?
                 .iter()
@@ -214,11 +218,5 @@ impl Tracer {
             ))
         }));
         (stacks, notes.into_iter().map(str::to_owned).collect())
-    }
-}
-
-impl Drop for Tracer {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.folder);
     }
 }

@@ -21,14 +21,14 @@ use nemesis::os::out::one_line;
 
 use super::signals::Signals;
 use crate::record::disks::DiskRecord;
-use crate::record::{program_copy, results};
+use crate::record::{owned, program_copy, results};
 use crate::report::{Brief, ReportInput};
 use crate::system::ProgramCommand;
 use crate::verdict::{Grade, Validity};
 use examine::{Checking, Examined};
 pub(super) use metadata::{RunMetadata, kernel};
 use run_info::run_info;
-use save::{complain_unsaved, save};
+use save::{OUTPUTS, complain_unsaved, save};
 
 /// The field of a history's header that says what the kind of cluster could not test.
 pub(super) const NOT_TESTED: &str = "not-tested";
@@ -121,7 +121,9 @@ pub(crate) fn analyze(path: &Path, check_limit: Duration, runs_program: bool) ->
     let dir = if path.is_dir() {
         path
     } else {
-        path.parent().unwrap_or(Path::new("."))
+        path.parent()
+            .filter(|it| *it != Path::new(""))
+            .unwrap_or(Path::new("."))
     };
     if !dir.join("history.jsonl").is_file() || (path.is_file() && !path.ends_with("history.jsonl")) {
         bail!(
@@ -129,6 +131,7 @@ pub(crate) fn analyze(path: &Path, check_limit: Duration, runs_program: bool) ->
             path.display()
         );
     }
+    owned::claim(dir, &OUTPUTS)?;
     let program = runs_program.then(|| program_copy::open(dir)).transpose()?;
     let code = conclude(dir, check_limit, program.as_ref(), None, None)?;
     report_is_in(dir);
@@ -155,8 +158,8 @@ mod tests {
     fn a_violation_is_reported_even_if_results_cannot_be_written() {
         let dir = tempfile::tempdir().expect("a folder");
         let history = dir.path().join("history.jsonl");
-        // Make writing `results.json` fail, by putting a directory in the place of its temporary file.
-        fs::create_dir(dir.path().join("results.part")).expect("a folder");
+        // Make writing `results.json` fail, by putting a directory in its place.
+        fs::create_dir(dir.path().join("results.json")).expect("a folder");
         fs::write(&history, suspicion::judged(&suspicion::STALE)).expect("written");
         let limit = Duration::from_secs(60);
         assert_eq!(

@@ -19,6 +19,15 @@ use crate::verdict::Validity;
 
 type Results<'a> = results::Results<report::Figures, &'a Check, &'a Conduct, &'a Coverage, &'a Diagnosis>;
 
+/// The files that every analysis writes.
+pub(super) const OUTPUTS: [&str; 5] = [
+    results::FILE,
+    "report.html",
+    "over-time.svg",
+    "junit.xml",
+    "summary.md",
+];
+
 impl Violation {
     fn of(analysis: &Analysis, conduct: &Conduct, diagnosis: Option<&Diagnosis>) -> Option<Self> {
         let (_, at) = violation(analysis)?;

@@ -517,7 +517,7 @@ mod tests {
 
     #[test]
     fn virtual_environment_is_a_requirement() {
-        use crate::record::origin::{Consent, confirm_programs};
+        use crate::record::origin::confirm_programs;
         let root = tempfile::tempdir().expect("a folder");
         let files = [
             ".venv/pyvenv.cfg",
@@ -534,7 +534,7 @@ mod tests {
             text_of(run.join("system/venv.requirements.txt")),
             "# python3.9\nrq==3.1\n"
         );
-        confirm_programs(&run, "", Consent::Flag(true)).expect("allowed");
+        confirm_programs(&run, "", true).expect("allowed");
         assert!(run.join("system/.venv/bin/python").exists());
     }
 
@@ -590,7 +590,7 @@ mod tests {
 
     #[test]
     fn names_that_artifacts_refuse_are_escaped_and_restored() {
-        use crate::record::origin::{Consent, confirm_programs};
+        use crate::record::origin::confirm_programs;
         use crate::record::system_files::files_in;
         let root = tempfile::tempdir().expect("a folder");
         let disk = "findings/1/n1/data";
@@ -607,7 +607,7 @@ mod tests {
         }
         assert!(run.join(disk).join("empty%3A").is_dir());
         for _ in 0..2 {
-            confirm_programs(&run, "", Consent::Flag(true)).expect("allowed");
+            confirm_programs(&run, "", true).expect("allowed");
             assert_eq!(names.map(|name| text_of(run.join(disk).join(name))), names);
             assert!(run.join(disk).join("empty:").is_dir());
             assert_eq!(fs::read_dir(run.join(disk)).expect("listed").count(), 5);
