@@ -30,6 +30,7 @@ mod generator;
 mod record;
 mod report;
 mod runner;
+mod secrets;
 mod serve;
 mod simulation;
 mod system;

@@ -9,9 +9,21 @@
 
 use std::fmt::{Arguments, Display};
 use std::io::{self, Write};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 static GONE: AtomicBool = AtomicBool::new(false);
+static FILTER: OnceLock<fn(&str) -> String> = OnceLock::new();
+
+/// Passes all later messages of [`say!`](crate::say) and [`complain!`](crate::complain) through `filter`.
+pub fn set_filter(filter: fn(&str) -> String) {
+    FILTER.get_or_init(|| filter);
+}
+
+fn safe_line(message: Arguments<'_>) -> String {
+    let filter = FILTER.get().copied().unwrap_or(str::to_owned);
+    inert(&filter(&message.to_string())) + "\n"
+}
 
 /// Prints a line like `println!`, but tolerates a closed pipe.
 #[macro_export]
@@ -28,7 +40,7 @@ macro_rules! complain {
 
 /// Prints an escaped line to standard output.
 pub fn line(message: Arguments<'_>) {
-    text(format_args!("{}\n", inert(&message.to_string())));
+    text(safe_line(message));
 }
 
 /// Prints text unescaped and without adding a newline. Anything from a store must already be [`inert`].
@@ -43,7 +55,7 @@ pub fn text(message: impl Display) {
 
 /// Prints an escaped line to standard error, ignoring write errors.
 pub fn complaint(message: Arguments<'_>) {
-    let _ = write(io::stderr().lock(), &format!("{}\n", inert(&message.to_string())));
+    let _ = write(io::stderr().lock(), &safe_line(message));
 }
 
 /// Escapes everything in `text` that a terminal or a CI system would interpret.

@@ -477,8 +477,8 @@ pub(super) mod tests {
     fn a_run_is_heard_and_its_results_are_read() {
         let folder = tempfile::tempdir().expect("a folder");
         let store = folder.path().join("store");
-        let script = r#"mkdir -p $store/t/1; ln -s t/1 $store/latest; echo "$1 begins"; echo oops >&2
-            echo '{"sentence":"s","analysis":{"operations":3},"conduct":{"load_end_ns":1,"end_ns":2}}' >$store/t/1/results.json
+        let script = r#"run=t/20261229T150452.728Z; mkdir -p $store/$run; ln -s $run $store/latest; echo "$1 begins"; echo oops >&2
+            echo '{"sentence":"s","analysis":{"operations":3},"conduct":{"load_end_ns":1,"end_ns":2}}' >$store/$run/results.json
             exit 1"#;
         let attempts = program(folder.path(), script);
         let mut heard = Vec::new();
@@ -491,7 +491,7 @@ pub(super) mod tests {
         assert_eq!((ran.code, ran.verdict()), (Some(1), Verdict::Illegal));
         assert_eq!(
             ran.folder,
-            Some(fs::canonicalize(store.join("t/1")).expect("there"))
+            Some(fs::canonicalize(store.join("t/20261229T150452.728Z")).expect("there"))
         );
         // An earlier run's results are not mistaken for this one's.
         let attempts = program(folder.path(), "echo no TUN here >&2; exit 255");

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use nemesis::backend::kubernetes::PodsError;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::debug_fn;
 
 use super::command::{Command, interface};
 use super::flags::{DoctorFlags, Parsed};
@@ -22,7 +23,7 @@ use crate::config::{RunArgs, Settings};
 use crate::crash::Crash;
 use crate::record::owned::InTheWay;
 use crate::system::System;
-use crate::{runner, serve};
+use crate::{runner, secrets, serve};
 
 /// The log filter if `RUST_LOG` is not set. FUSE logs an error when a killed node leaves a request behind.
 const QUIET: &str = "warn,fuser=off";
@@ -67,6 +68,8 @@ pub fn main() -> ExitCode {
     if let Some(code) = nemesis::control::watchdog::serve_if_watchdog() {
         return code;
     }
+    secrets::declare_arguments();
+    nemesis::os::out::set_filter(secrets::redact_message);
     let outcome = match Command::parse(std::env::args_os()) {
         Ok(command) => execute(command),
         Err(error) if error.use_stderr() => Err(Failure::Input(anyhow::anyhow!(one_line(&error)))),
@@ -157,6 +160,11 @@ fn execute(command: Command) -> Result<u8, Failure> {
 fn init_logging() {
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(QUIET)))
+        .fmt_fields(debug_fn(|out, field, value| {
+            let label = format!("{field}=").replace("message=", "");
+            let text = secrets::redact_message(&format!("{value:?}"));
+            write!(out, "{label}{} ", nemesis::os::out::inert(&text))
+        }))
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
         .init();

@@ -12,6 +12,7 @@ use super::http::WatchResult;
 use super::open_streams::Watch;
 use super::{Client, KeySpace, Sending, padding, response};
 use crate::generator::Invocation;
+use crate::system::ErrorCode;
 use crate::system::{
     Bindings, Call, Operation, Outcome, Ruling, Step, Stream, System, VERBATIM, is_read, unmatched,
 };
@@ -32,14 +33,21 @@ impl Client {
     /// Sends `invocation` to the node at `address`.
     pub async fn invoke(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
         let send = |address| self.invoke_at(system, address, invocation);
-        match self
+        let mut outcome = match self
             .router
             .as_ref()
             .and_then(|it| Some((it, it.place_of(address)?)))
         {
             Some((router, node)) => router.follow(node, invocation, send).await.0,
             None => send(address).await,
+        };
+        // A redirect must keep the address that it names.
+        if let Outcome::Fail { error } | Outcome::Info { error } = &mut outcome
+            && ErrorCode::of(error) != Some(ErrorCode::Elsewhere)
+        {
+            *error = ErrorCode::redact(error);
         }
+        outcome
     }
 
     async fn invoke_at(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {

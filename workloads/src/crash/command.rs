@@ -530,7 +530,7 @@ impl Tester for Shell<'_> {
             .flat_map(|lab| lab.log_tail(&self.node, lines));
         lines
             .filter(|line| line != nemesis::os::node_log::RESTART_LINE)
-            .map(|line| line + "\n")
+            .map(|line| crate::secrets::redact(&line) + "\n")
             .collect()
     }
 }

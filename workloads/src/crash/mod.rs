@@ -54,6 +54,7 @@ use crate::cluster;
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::origin;
 use crate::record::owned;
+use crate::record::redacted::{remember, write_report};
 use crate::record::system_files::{missing_paths, with_packed_scripts};
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
@@ -259,9 +260,11 @@ impl Crash {
             fingerprint: has_failed.then(|| self.fingerprint().ok()).flatten(),
         };
         let results = Summary::new(&context, &explored);
-        write_whole(&dir.join(RESULTS), &serde_json::to_vec_pretty(&results)?)?;
+        write_report(&dir.join(RESULTS), serde_json::to_vec_pretty(&results)?)?;
+        results.keep_arguments(dir.path())?;
+        remember(dir.path())?;
         let report = dir.join("report.html");
-        write_whole(&report, page::html(&results, &explored, &timeline).as_bytes())?;
+        write_report(&report, page::html(&results, &explored, &timeline))?;
         nemesis::say!("{}report: {}", results.text(), report.display());
         Ok(results.assessment().grade())
     }

@@ -314,7 +314,7 @@ impl Recorder<'_, '_> {
             };
             anyhow!(
                 "the store does not start: {why}{advice}\n{}",
-                store.cluster.logs(10).trim_end()
+                crate::secrets::redact(store.cluster.logs(10).trim_end())
             )
         })?;
         self.load.startup = started.elapsed();

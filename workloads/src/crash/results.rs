@@ -26,6 +26,8 @@ use nemesis::os::shell::quoted;
 
 /// The file with the verdict, in the exploration's folder.
 pub(crate) const RESULTS: &str = "crash.json";
+/// The arguments as a JSON list, if [`RESULTS`] has them only without their secrets.
+const ARGUMENTS: &str = "arguments.list";
 /// The limit of what an exploration shows about the fault that a finding needs.
 const ONE_LOAD: &str =
     "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
@@ -157,8 +159,23 @@ impl Summary {
     /// `None` if the folder is not that of a finished exploration.
     pub(crate) fn read(folder: &Path) -> Result<Option<Self>> {
         let path = folder.join(RESULTS);
-        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&path)?)?);
+        let read = || {
+            let mut summary: Self = serde_json::from_slice(&std::fs::read(&path)?)?;
+            if let Ok(arguments) = std::fs::read(folder.join(ARGUMENTS)) {
+                summary.arguments = serde_json::from_slice(&arguments)?;
+            }
+            anyhow::Ok(summary)
+        };
         (path.is_file().then(read).transpose()).with_context(|| format!("cannot read {}", path.display()))
+    }
+
+    /// Saves the arguments for a replay, if they hold a secret.
+    pub(super) fn keep_arguments(&self, folder: &Path) -> Result<()> {
+        let (path, arguments) = (folder.join(ARGUMENTS), serde_json::to_string(&self.arguments)?);
+        match crate::secrets::redact_message(&arguments) == arguments {
+            true => Ok(()),
+            false => crate::record::folder::write_whole(&path, arguments.as_bytes()),
+        }
     }
 
     /// Converts the summary to an assessment. A summary written by an older version may have no signatures, and may not

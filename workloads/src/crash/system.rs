@@ -462,6 +462,6 @@ impl Tester for StoreTester<'_> {
     }
 
     fn log(&self, lines: usize) -> String {
-        self.store.cluster.logs(lines)
+        crate::secrets::redact(&self.store.cluster.logs(lines))
     }
 }

@@ -23,6 +23,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::secrets::{redact, without_secret_words};
+
 pub(crate) use control::Control;
 pub(crate) use death::{Death, EARLIER_ERROR};
 pub(crate) use incident::IncidentKind;
@@ -132,7 +134,10 @@ impl Finding {
         // name. A known bug may have been written without the suffix, so also match the part before the `/`.
         let stem = own.frame.as_deref().and_then(|it| Some(it.split_once('/')?.0));
         let frames = [None, own.frame.as_deref(), stem, self.former_frame.as_deref()];
-        let has_frame = frames.contains(&bug.frame.as_deref()) || own.is_stall_within(bug);
+        let redacted = bug.frame.as_deref().map(redact);
+        let has_frame = frames.contains(&bug.frame.as_deref())
+            || frames.contains(&redacted.as_deref())
+            || own.is_stall_within(bug);
         let has_what = bug
             .what
             .split('|')
@@ -147,7 +152,10 @@ impl Finding {
                 let mut own = tokens(message).filter_map(named_file);
                 own.any(|own| own.0 == file && (number.is_none() || own.1 == number))
             };
-            constant_words(message).contains(&constant_words(line))
+            let [said, wanted] = [message.as_str(), line].map(constant_words);
+            // A known bug may have been written down with words that are now redacted.
+            let [said_openly, wanted_openly] = [&said, &wanted].map(|it| without_secret_words(it));
+            (said.contains(&wanted) || !wanted_openly.is_empty() && said_openly.contains(&wanted_openly))
                 && tokens(line).filter_map(named_file).all(is_named)
         })
     }

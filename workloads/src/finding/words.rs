@@ -64,7 +64,7 @@ pub(super) fn tokens(line: &str) -> impl Iterator<Item = &str> {
 }
 
 pub(super) fn is_variable(token: &str) -> bool {
-    token.contains(|c: char| c == '/' || c.is_ascii_digit())
+    token.contains(|c: char| c == '/' || c.is_ascii_digit()) || token.contains(crate::secrets::STAND_IN)
 }
 
 fn words(token: &str) -> impl Iterator<Item = &str> {

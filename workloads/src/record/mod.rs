@@ -8,6 +8,7 @@ pub(crate) mod origin;
 pub(crate) mod owned;
 pub(crate) mod program_copy;
 pub(crate) mod recorder;
+pub(crate) mod redacted;
 pub(crate) mod responses;
 pub(crate) mod results;
 pub(crate) mod ring;

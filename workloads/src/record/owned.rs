@@ -13,14 +13,17 @@ use anyhow::{Context, Result};
 use regex_lite::Regex;
 
 /// A pattern for a file's name, and one for the start of its contents.
-const SIGNATURES: [(&str, &str); 17] = [
+const SIGNATURES: [(&str, &str); 18] = [
     (r"origin\.json", r#"\{"kind":"(run","stamp|bundle","system)":"#),
     (r"test\.toml", r"system = .*\nworkload = .*\nnemesis = "),
     (r"(results|crash)\.json", r#"\{\s*"ordeal": ?\d"#),
     (r"trials\.jsonl", r#"\{"settings":\[.*"programs":\{"#),
     (r"(report|messages|hunt)\.html", PAGE),
     (r"over-time\.svg", r#"<svg [^>]*class="overview""#),
-    (r"junit\.xml", r#"<\?xml (?s:.*?)<testcase classname="ordeal"#),
+    (
+        r"junit\.xml",
+        r#"<\?xml .*\n<testsuites tests=.*\n<testsuite name=.*\n<properties>\n<[p/]"#,
+    ),
     (r"summary\.md", r"### (✅|❌|⚠️) "),
     (r"script-\d+\.json", r#"\{\s*"rounds":"#),
     (r"(history|knossos)\.edn", r"; ordeal \{"),
@@ -29,6 +32,7 @@ const SIGNATURES: [(&str, &str); 17] = [
     (r"(hunt|soak)\.md", r"### (Hunt in |.*: \d+ runs? in )"),
     (r"(soak|matrix)\.json", r#"\{\s*("test":.*\s*"tally"|"cells"):"#),
     (r"matrix\.md", r"\| system \| workload \|"),
+    (r"functions\.json", r#"\{"version":\d+,"pattern":"#),
     (r"job\.json", r#"\{"name":"[^"]*","context":"#),
     (r"image\.sha256", r"\S+$"),
 ];
@@ -47,9 +51,9 @@ const MARKS: [&str; 5] = [
 
 /// The paths of the other files and folders in a marked folder, except for [`TREES`].
 const PARTS: &str = r"(?x)
-    (history|responses)\.jsonl | (plan|functions|workload|control|simulation|cluster|replay|untried-holds)\.json
+    (history|responses)\.jsonl | (plan|workload|control|simulation|cluster|replay|untried-holds)\.json
     | (clients|commands|cleanup|watchdog)\.log | nemesis\.journal | control\.sock | cleanup\.sh | docker-compose\.yml
-    | disks\.bin | traffic\.pcapng | calls\.txt | redacted\.list | (unchecked-|\.ordeal-)[\w.]+
+    | disks\.bin | traffic\.pcapng | calls\.txt | (redacted|arguments)\.list | (unchecked-|\.ordeal-)[\w.]+
     | runs | plans | started(/\d+\.json)? | crash(/began|/share|/[^/]+-crash)? | replays
     | reduced(/experiments\.jsonl|/(reduced|finding)\.json|/runs(/candidate[-\d]*\.json)?)?";
 /// The folders of a run in which files may have any name. A node's folder with another name has a `node.log`.
@@ -79,18 +83,22 @@ pub(crate) fn is_ours(path: &Path) -> bool {
     if metadata.is_dir() && is_named(path, run) && is_marked(path) {
         return true;
     }
+    if let Some(is_signed) = is_signed(path) {
+        return is_signed;
+    }
     let Some(home) = path.ancestors().skip(1).find(|it| is_marked(it)) else {
-        return is_signed(path) == Some(true);
+        return false;
     };
     let place = path.strip_prefix(home).unwrap_or(path);
     let top = home.join(place.iter().next().unwrap_or_default());
-    if !top.is_symlink() && top.is_dir() && (is_named(&top, tree) || top.join("node.log").is_file()) {
+    let is_tree = is_named(&top, tree) || top.join("node.log").is_file();
+    if is_tree && is_named(home, run) && top.is_dir() && !top.is_symlink() {
         // A file that is newer than the run's results was put there by the user.
         let modified = |name| home.join(name).metadata().ok()?.modified().ok();
         let ended = modified("results.json").or_else(|| modified("crash.json"));
         return metadata.is_dir() || ended.is_none() || metadata.modified().ok() <= ended;
     }
-    is_signed(path).unwrap_or_else(|| !metadata.is_symlink() && parts.is_match(&place.to_string_lossy()))
+    !metadata.is_symlink() && parts.is_match(&place.to_string_lossy())
 }
 
 fn is_marked(folder: &Path) -> bool {

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use super::notation::Notation;
 use super::responses::Responses;
 use crate::generator::Invocation;
-use crate::system::Outcome;
+use crate::system::{ErrorCode, Outcome};
 
 /// Maximum size of the unwritten lines in bytes: minutes of most loads. Beyond it, clients block on the disk.
 const MOST_WAITING: usize = 64 << 20;
@@ -149,12 +149,12 @@ impl Recorder {
                 event.error = Some(if error == "mismatch" {
                     "refused: mismatch".into()
                 } else {
-                    error.clone()
+                    ErrorCode::redact(error)
                 });
             }
             Outcome::Info { error } => {
                 event.kind = EventKind::Info;
-                event.error = Some(error.clone());
+                event.error = Some(ErrorCode::redact(error));
             }
         }
         self.notation.apply(&mut event, invocation);

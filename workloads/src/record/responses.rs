@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ring::Ring;
 use crate::client::Response;
+use crate::secrets::redact;
 
 pub(crate) const FILE: &str = "responses.jsonl";
 const RING_BYTES: usize = 20_000_000;
@@ -56,12 +57,21 @@ impl Responses {
     }
 }
 
-/// The responses to the `wanted` operations. Damaged lines are skipped.
+/// The responses to the `wanted` operations. They lose their secrets. Damaged lines are skipped.
 pub(crate) fn read(file: impl BufRead, wanted: &[Invoked]) -> BTreeMap<Invoked, Response> {
     file.lines()
         .map_while(Result::ok)
         .filter_map(|line| serde_json::from_str::<Line>(&line).ok())
         .map(|line| ((line.process, Nanos(line.invoked_ns)), line.response))
         .filter(|(invoked, _)| wanted.contains(invoked))
+        .map(|(invoked, Response { text, rule })| {
+            (
+                invoked,
+                Response {
+                    text: redact(&text),
+                    rule,
+                },
+            )
+        })
         .collect()
 }

@@ -6,6 +6,9 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use nemesis::os::node_log::RESTART_LINE;
+
+use crate::secrets::redact;
 
 /// The part of a log that a report shows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -107,7 +110,7 @@ pub(super) fn stamp_in(line: &str, zone: &TimeZone) -> Option<Timestamp> {
     stamp(line).or_else(|| local_stamp(line, zone))
 }
 
-/// A line without its line ending and colour codes, and with invalid UTF-8 replaced.
+/// A line without its line ending, colour codes and secrets, and with invalid UTF-8 replaced.
 fn plain(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let mut rest = text.trim_end_matches(['\n', '\r']);
@@ -122,7 +125,10 @@ fn plain(bytes: &[u8]) -> String {
         };
     }
     line.push_str(rest);
-    line
+    match line == RESTART_LINE {
+        true => line,
+        false => redact(&line),
+    }
 }
 
 /// The first RFC 3339 time near the start of a line.

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use crate::analysis::{Assertion, Note};
 use crate::cluster::assertion_files;
 use crate::record::recorder::Recorder;
+use crate::secrets::redact;
 use crate::simulation::idle;
 
 /// How often the files are read.
@@ -145,7 +146,8 @@ fn parse(node: &str, line: &Value) -> Option<Assertion> {
         message: assert["message"].as_str().or(assert["id"].as_str())?.to_owned(),
         failed,
         location: (location["file"].as_str()).map(|file| format!("{file}:{}", location["begin_line"])),
-        details: (failed && !details.is_null()).then(|| details.to_string().chars().take(DETAILS).collect()),
+        details: (failed && !details.is_null())
+            .then(|| redact(&details.to_string()).chars().take(DETAILS).collect()),
     })
 }
 

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use super::recording::Recording;
 use super::signals::Signals;
 use super::{Run, node_logs};
-use crate::record::folder::write_whole;
 use crate::record::recorder::Recorder;
+use crate::record::redacted::write_report;
 use crate::record::responses;
 use crate::record::ring::Ring;
 use crate::record::traffic::{self, Keep, Packet, Traffic};
@@ -163,7 +163,7 @@ pub(super) fn exhibits(
             return Ok(Captured::Silence);
         }
         let page = diagram::page(input, &subject, &exhibits, &traffic);
-        write_whole(&dir.join(traffic::DIAGRAM), page.as_bytes())?;
+        write_report(&dir.join(traffic::DIAGRAM), page)?;
         anyhow::Ok(Captured::Drawn(traffic.coverage))
     };
     if let Ok(file) = File::open(dir.join(traffic::FILE)) {

@@ -11,6 +11,7 @@ use regex_lite::Regex;
 
 use crate::finding::{Death, EARLIER_ERROR};
 use crate::report::{FAILURES, LogDigest, LogExcerpt, Moments, SURVIVED, log_ending};
+use crate::secrets::redact;
 
 /// How much of the end of a log is read: enough for a dump of all threads.
 const MOST_BYTES: u64 = 1 << 20;
@@ -62,7 +63,7 @@ impl ExitLog {
     }
 
     fn of(log: &str) -> Option<Self> {
-        let own = &plain_python(log.rsplit(RESTART_LINE).next()?.trim());
+        let own = &plain_python(&redact(log.rsplit(RESTART_LINE).next()?.trim()));
         let moments = Moments {
             crashed: Some(Nanos(0)),
             ..Moments::default()

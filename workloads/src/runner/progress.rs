@@ -172,7 +172,9 @@ impl Live {
     pub fn say(&self, line: &str) {
         match &self.inner.lock().screen {
             Some(screen) => {
-                let _ = screen.lines.println(nemesis::os::out::inert(line));
+                let _ = screen
+                    .lines
+                    .println(nemesis::os::out::inert(&crate::secrets::redact_message(line)));
             }
             None => nemesis::say!("{line}"),
         }

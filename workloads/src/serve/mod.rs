@@ -97,7 +97,11 @@ async fn serve(server: Arc<Server>, address: SocketAddr) -> Result<()> {
             "workloads: {local} is reachable from other machines, and there is no TLS: anyone who sees the traffic can read the token and every run"
         );
     }
-    nemesis::say!("http://{local}/?token={}  (Ctrl-C to stop)", server.token);
+    // `say!` would redact the token.
+    nemesis::os::out::text(format!(
+        "http://{local}/?token={}  (Ctrl-C to stop)\n",
+        server.token
+    ));
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         // At the connection limit, new clients wait in the kernel's accept queue.

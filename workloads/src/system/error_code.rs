@@ -55,6 +55,12 @@ impl ErrorCode {
         Self::ALL.iter().find_map(coded).unwrap_or((None, error))
     }
 
+    /// An error with its code, and without secrets.
+    pub(crate) fn redact(error: &str) -> String {
+        let (code, text) = error.split_at(error.len() - Self::split(error).1.len());
+        code.to_owned() + &crate::secrets::redact(text)
+    }
+
     /// The code of an error.
     pub(crate) fn of(error: &str) -> Option<Self> {
         Self::split(error).0

@@ -42,6 +42,7 @@ mod released;
 mod results;
 mod roles;
 mod rules;
+mod secrets;
 mod serve;
 mod services;
 mod shipped;

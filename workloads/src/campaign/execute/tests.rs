@@ -11,9 +11,11 @@ use crate::campaign::child::tests::program;
 /// until the run with that name has started.
 const SCRIPT: &str = r#"
     await() { until [ -e $store/$1 ]; do sleep 0.05; done; }
-    mkdir -p $store/t/$$; ln -sfn t/$$ $store/latest${ORDEAL_SLOT:+.$ORDEAL_SLOT}; touch $store/began-$2
+    run=t/20261229T150452.728Z-$$
+    mkdir -p $store/$run; echo '{"kind":"run","stamp":""}' >$store/$run/origin.json
+    ln -sfn $run $store/latest${ORDEAL_SLOT:+.$ORDEAL_SLOT}; touch $store/began-$2
     code=0; eval "$1"
-    echo '{"sentence":"'$2'","findings":['${finding:+'{"signature":"'$finding'"}'}']}' >$store/t/$$/results.json
+    echo '{"ordeal":1,"sentence":"'$2'","findings":['${finding:+'{"signature":"'$finding'"}'}']}' >$store/$run/results.json
     exit $code"#;
 
 /// A strategy that starts a fixed list of runs, each given as a name, a shell command and an estimated duration in

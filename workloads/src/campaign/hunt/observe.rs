@@ -250,7 +250,7 @@ impl Observation {
             if line.contains(nemesis::os::node_log::RESTART_LINE) {
                 String::new()
             } else {
-                template(&line)
+                template(&crate::secrets::redact(&line))
             }
         });
         let mut pairs = BTreeSet::new();

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use super::functions;
 use super::summary::{Outcome, Summary, result};
-use crate::record::folder::write_whole;
+use crate::record::redacted::write_report;
 use crate::report::{Escaped, STYLE, document, markdown};
 
 /// The file of the HTML report.
@@ -16,9 +16,9 @@ pub(super) const PAGE: &str = "hunt.html";
 /// Writes all three files into `out`.
 pub(super) fn write(summary: &Summary<'_>, out: &Path) -> Result<()> {
     let json = serde_json::to_vec_pretty(summary).context("hunt.json")?;
-    write_whole(&out.join("hunt.json"), &json)?;
-    write_whole(&out.join("hunt.md"), text(summary).as_bytes())?;
-    write_whole(&out.join(PAGE), html(summary, out).as_bytes())
+    write_report(&out.join("hunt.json"), json)?;
+    write_report(&out.join("hunt.md"), text(summary))?;
+    write_report(&out.join(PAGE), html(summary, out))
 }
 
 fn text(summary: &Summary<'_>) -> String {

@@ -144,7 +144,7 @@ mod tests {
         let outcome = |key: &str, code| PodResult {
             key: key.to_owned(),
             code: Some(code),
-            folder: Some("test/time".into()),
+            folder: Some("test/20261229T150452.728Z".into()),
             ..PodResult::default()
         };
         let files = store.path().join("files");
@@ -164,8 +164,8 @@ mod tests {
         ledger.open.retain(|key| key == "b");
         ledger.give_up("gone").expect("recorded");
         let expected = [
-            "a valid time",
-            "a invalid (unclassified) time-1",
+            "a valid 20261229T150452.728Z",
+            "a invalid (unclassified) 20261229T150452.728Z-1",
             "c invalid (unclassified) ",
             "b no verdict: exit code 255: gone ",
         ];

@@ -14,7 +14,7 @@ use super::soak::{failures, folder, remainder, seeds, settings};
 use super::{Campaign, Edition, Jobs, ManyArgs, NamedRun, Tally, Trial};
 use crate::cluster::binary::Binary;
 use crate::config::{ClusterKind, RunArgs, Settings, is_fault, is_fault_of, unsupported_by, workload};
-use crate::record::folder::write_whole;
+use crate::record::redacted::write_report;
 use crate::system::System;
 use crate::workload::AnyWorkload;
 use table::{Cell, Table};
@@ -183,10 +183,10 @@ impl Matrix {
         let text = table.markdown();
         nemesis::say!("\n{text}");
         nemesis::say!("{}", remainder(&ending, &out));
-        write_whole(&out.join("matrix.md"), text.as_bytes())?;
-        write_whole(
+        write_report(&out.join("matrix.md"), text)?;
+        write_report(
             &out.join("matrix.json"),
-            &serde_json::to_vec_pretty(&table).context("matrix.json")?,
+            serde_json::to_vec_pretty(&table).context("matrix.json")?,
         )?;
         let all: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial_of(task)).collect();
         Ok(Tally::of(all).exit_code(&ending))

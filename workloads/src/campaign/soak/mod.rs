@@ -13,7 +13,7 @@ use super::reduce::Reduced;
 use super::series::Pods;
 use super::{Campaign, Edition, Ending, Jobs, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
 use crate::config::Settings;
-use crate::record::folder::write_whole;
+use crate::record::redacted::write_report;
 
 /// The default first seed. It is fixed, so that a resumed command refers to the same runs.
 pub(crate) const FIRST_SEED: u64 = 1;
@@ -73,8 +73,8 @@ pub(crate) fn repeat(config: Settings, args: &SoakArgs, jobs: Jobs) -> Result<u8
         bugs,
     };
     let json = serde_json::to_vec_pretty(&summary).context("soak.json")?;
-    write_whole(&out.join("soak.json"), &json)?;
-    write_whole(&out.join("soak.md"), summary.markdown().as_bytes())?;
+    write_report(&out.join("soak.json"), json)?;
+    write_report(&out.join("soak.md"), summary.markdown())?;
     Ok(tally.exit_code(&ending))
 }
 

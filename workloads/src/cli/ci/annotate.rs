@@ -10,6 +10,8 @@ use clap::{Args, ValueEnum};
 
 use super::{Found, Severity, runs};
 use crate::config::latest;
+use crate::record::redacted;
+use crate::secrets::{self, redact_message};
 use crate::verdict::Grade;
 use nemesis::os::shell::quoted;
 
@@ -60,6 +62,8 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
         });
     let (mut runs, here) = (runs(&args.paths)?, env::current_dir().unwrap_or_default());
     for run in &mut runs {
+        redacted::recall(&run.path, &mut secrets::all());
+        run.commands().for_each(|it| secrets::all().declare(it, &here));
         // GitHub needs a path from the repository's root.
         let file = run.file.as_deref().map(Path::new).filter(|file| file.is_file());
         run.file = file.map(|file| file.strip_prefix(&here).unwrap_or(file).display().to_string());
@@ -76,7 +80,7 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
         .open(path)
         .with_context(cannot)?;
     for run in &runs {
-        writeln!(file, "{}", run.summary()).with_context(cannot)?;
+        writeln!(file, "{}", redact_message(&run.summary())).with_context(cannot)?;
     }
     Ok(())
 }
@@ -87,7 +91,7 @@ fn annotations(run: &Found) -> Vec<Annotation> {
     let annotation = |grade: Grade, title: String, text: String| Annotation {
         level: grade.annotation_level(),
         title: format!("Ordeal: {title}"),
-        text,
+        text: redact_message(&text),
         file: run.file.clone(),
     };
     if let Some(crash) = &run.crash {

@@ -80,7 +80,7 @@ impl Source {
             .read_until(b'\n', &mut line)
             .is_ok_and(|read| read > 0)
         {
-            let text = String::from_utf8_lossy(line.trim_ascii_end());
+            let text = crate::secrets::redact(&String::from_utf8_lossy(line.trim_ascii_end()));
             let is_panic = cause.starts_with("panic: ") || cause.contains(" panicked at ");
             if !is_panic && text.starts_with(|first: char| !first.is_whitespace()) {
                 cause.replace_range(.., &text);

@@ -21,7 +21,7 @@ use nemesis::os::out::one_line;
 
 use super::signals::Signals;
 use crate::record::disks::DiskRecord;
-use crate::record::{owned, program_copy, results};
+use crate::record::{owned, program_copy, redacted, results};
 use crate::report::{Brief, ReportInput};
 use crate::system::ProgramCommand;
 use crate::verdict::{Grade, Validity};
@@ -132,6 +132,7 @@ pub(crate) fn analyze(path: &Path, check_limit: Duration, runs_program: bool) ->
         );
     }
     owned::claim(dir, &OUTPUTS)?;
+    redacted::recall(dir, &mut crate::secrets::all());
     let program = runs_program.then(|| program_copy::open(dir)).transpose()?;
     let code = conclude(dir, check_limit, program.as_ref(), None, None)?;
     report_is_in(dir);

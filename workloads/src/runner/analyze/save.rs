@@ -11,6 +11,7 @@ use super::examine::{Check, Examined, violation};
 use crate::analysis::{Conduct, Coverage, Diagnosis};
 use crate::exercise::script_file;
 use crate::record::folder::write_whole;
+use crate::record::redacted::{remember, write_report};
 use crate::record::results;
 use crate::record::results::Violation;
 use crate::report::{self, Brief, Details, ReportInput};
@@ -91,7 +92,8 @@ pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined, brie
         figures: report::figures(&input),
         again: metadata.again.clone(),
     };
-    write(dir, &results, &input, details, brief)
+    write(dir, &results, &input, details, brief)?;
+    remember(dir)
 }
 
 pub(super) fn complain_unsaved(dir: &Path, error: &anyhow::Error) {
@@ -117,9 +119,9 @@ fn write(
     brief: &Brief,
 ) -> Result<()> {
     let results = json::to_vec(results).context("results.json")?;
-    write_whole(&dir.join("results.json"), &results)?;
-    write_whole(&dir.join("report.html"), report::html(input, details).as_bytes())?;
-    write_whole(&dir.join("over-time.svg"), report::plot(input).as_bytes())?;
-    write_whole(&dir.join("junit.xml"), report::junit(input, brief).as_bytes())?;
-    write_whole(&dir.join("summary.md"), report::summary(input, brief).as_bytes())
+    write_report(&dir.join("results.json"), &results)?;
+    write_report(&dir.join("report.html"), report::html(input, details))?;
+    write_report(&dir.join("over-time.svg"), report::plot(input))?;
+    write_report(&dir.join("junit.xml"), report::junit(input, brief))?;
+    write_report(&dir.join("summary.md"), report::summary(input, brief))
 }

@@ -33,7 +33,7 @@ impl Run<'_> {
             .cluster
             .wait_ready_within(&self.config.system, client, patience);
         if let Err(error) = ready.await {
-            not_well.push(format!("{error:#}"));
+            not_well.push(crate::secrets::redact(&format!("{error:#}")));
         }
         (not_well, undone)
     }

@@ -23,6 +23,7 @@ use super::{
     Clients, DriverKind, LeaderProbe, Login, Node, Operation, Ready, Role, StateProbe, SystemError, Values,
     Variant, check, embedded, shipped,
 };
+use crate::secrets;
 use file::RawSystem;
 pub(super) use file::RunDefaults;
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions, ScanPromise};
@@ -142,7 +143,15 @@ impl System {
             path: path.to_owned(),
             source,
         })?;
+        // Do this first, because a syntax error quotes its line.
+        secrets::all().declare(&text, &path.with_file_name(""));
+        secrets::declare_arguments();
         let mut spec = Self::parse(&text, path)?;
+        spec.login
+            .password
+            .iter()
+            .for_each(|it| secrets::all().add(it.reveal()));
+        secrets::all().allow(&format!("{} {}", spec.name, path.display()));
         spec.is_piped = !path.is_file();
         let folder = (path.parent()).filter(|folder| *folder != Path::new("") && !spec.is_piped);
         spec.here = folder.unwrap_or(Path::new(".")).canonicalize().ok();

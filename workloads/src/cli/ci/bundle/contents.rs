@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::credentials::{Credentials, STAND_IN, after_hint, is_credential, is_suspicious, may_be_key};
 use super::system::PortableSystem;
 use super::usage::{LARGE, Usage, environment_of, requirements};
 use crate::cli::ci::{Found, Severity, indented};
@@ -15,12 +14,11 @@ use crate::finding::Finding;
 use crate::record::folder::folders;
 use crate::record::origin::{self, Attributes, Origin, packed_name};
 use crate::record::system_files::{SystemFiles, files_in, is_separator, missing_paths, normalized};
-use crate::record::{program_copy, traffic};
+use crate::record::{program_copy, redacted, traffic};
 use crate::report::markdown;
+use crate::secrets::{STAND_IN, Secrets, starts_key, suspects};
 use nemesis::os::shell::quoted;
 
-/// The most lines of one log that are searched for credentials, and the most of those that differ only in digits.
-const SEARCHED_LINES: (usize, usize) = (1000, 20);
 /// Printable strings in a binary file are searched for credentials only if they have at least this many bytes.
 const SHORTEST_PART: usize = 8;
 /// Files in these folders are installed, and not the user's.
@@ -62,21 +60,21 @@ pub(super) struct Contents {
     pub(super) place: PathBuf,
     pub(super) groups: Vec<(Kind, Group)>,
     pub(super) attributes: Vec<Attributes>,
-    pub(super) credentials: Credentials,
+    pub(super) secrets: Secrets,
     /// What was left out or changed.
     pub(super) notes: BTreeSet<String>,
-    /// The numbers of the lines that may still contain credentials, keyed by the file's path in the run's folder.
-    pub(super) suspicious: BTreeMap<PathBuf, BTreeSet<usize>>,
     /// The original of each virtual environment, by its place in the run's folder.
     environments: BTreeMap<PathBuf, PathBuf>,
 }
 
 impl Contents {
-    /// `outermost` is the folder of the run, or of the run whose control it is.
-    pub(super) fn of(run: &Found, outermost: &Path) -> Result<Self> {
+    /// `outermost` is the folder of the run, or of the run whose control it is. `secrets` are those known so far.
+    pub(super) fn of(run: &Found, outermost: &Path, mut secrets: Secrets) -> Result<Self> {
+        redacted::recall(&run.path, &mut secrets);
         let above = outermost.iter().count().saturating_sub(2).max(1);
         let mut contents = Self {
             place: packed_name(&PathBuf::from_iter(run.path.iter().skip(above))),
+            secrets,
             ..Self::default()
         };
         contents.add_outputs(&run.path);
@@ -134,7 +132,6 @@ impl Contents {
             written.extend([("summary.md", crash.markdown()), ("junit.xml", crash.junit())]);
         }
         for (name, text) in written {
-            let text = contents.credentials.scrub_output(&text);
             contents
                 .groups
                 .retain(|(_, group)| group.iter().all(|(other, _)| other != Path::new(name)));
@@ -145,14 +142,11 @@ impl Contents {
         Ok(contents)
     }
 
-    /// The report of the hunt in `folder`, if there is one, without the credentials of any of `runs`.
-    pub(super) fn of_hunt(folder: &Path, runs: &[Self]) -> Self {
+    /// The report of the hunt in `folder`, if there is one.
+    pub(super) fn of_hunt(folder: &Path) -> Self {
         let group = |(kind, name): (Kind, &str)| {
-            let text = fs::read_to_string(folder.join(name)).ok()?;
-            let text = runs
-                .iter()
-                .fold(text, |text, run| run.credentials.scrub_output(&text));
-            Some((kind, vec![(name.into(), Source::Text(text))]))
+            let path = Some(folder.join(name)).filter(|it| it.is_file())?;
+            Some((kind, vec![(name.into(), Source::File(path))]))
         };
         let files = [(Kind::Results, "hunt.md"), (Kind::Report, "hunt.json")];
         Self {
@@ -162,58 +156,49 @@ impl Contents {
         }
     }
 
-    /// Collects the credentials in the environment, the commands and the files. Then leaves out each file that contains
-    /// a credential but must not be modified, and finds the lines that the user should review.
+    /// Collects the secrets and the suspected ones in the commands and the files. Then leaves out each file that contains
+    /// one but must not be modified.
     fn search_for_credentials(&mut self, run: &Found) {
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        self.credentials.add_variables(variables);
-        for command in run.commands() {
-            self.credentials.add_line(Path::new(""), command);
-        }
+        run.commands()
+            .for_each(|it| drop(self.secrets.extract(Path::new(""), it)));
         let files = || {
             self.groups
                 .iter()
                 .flat_map(|(kind, group)| group.iter().map(move |file| (*kind, file)))
         };
-        let (mut hinted, mut with_credentials) = (Vec::new(), BTreeSet::new());
         for (kind, (name, source)) in files() {
-            let lines = match (source, kind) {
-                (Source::Text(text), _) => hinted_lines((1..).zip(text.lines().map(str::to_owned))),
-                (Source::Compressed(path), Kind::Log) | (Source::File(path), Kind::Results) => {
-                    hinted_lines((1..).zip(lines_of(path)))
+            let lines: Box<dyn Iterator<Item = String>> = match source {
+                Source::Text(text) => Box::new(text.lines().map(str::to_owned)),
+                Source::Compressed(path) | Source::File(path) if kind != Kind::Report => {
+                    Box::new(lines_of(path))
                 }
                 // Skip executables, which contain strings such as `password=%s` that only look like credentials.
-                (Source::Exact(path), _) if !is_executable(path) => hinted_lines(printable_parts(path)),
+                Source::Exact(path) if !is_executable(path) => Box::new(printable_parts(path)),
                 _ => continue,
             };
-            if lines.len() == SEARCHED_LINES.0 {
-                self.notes.insert(format!(
-                    "only the start of {} was searched for credentials",
-                    name.display()
-                ));
-            }
-            for (number, line) in lines {
-                if !matches!(source, Source::Text(_)) && self.credentials.add_line(name, &line) {
-                    with_credentials.insert(name);
-                }
-                hinted.push((name, number, line));
+            for line in lines {
+                self.secrets.learn(name, &line);
+                // Ordeal's own files are full of ids and digests, and quote only errors that no log may have.
+                let quoted = match kind {
+                    Kind::Results => "",
+                    Kind::History => line
+                        .split_once("\"error\":")
+                        .and_then(|it| it.1.split("\",\"").next())
+                        .unwrap_or_default(),
+                    _ => &line,
+                };
+                suspects(quoted).for_each(|word| self.secrets.suspect(name, quoted, word));
             }
         }
-        files().for_each(|(_, (name, _))| self.credentials.allow_name(&self.place.join(name)));
+        files().for_each(|(_, (name, _))| self.secrets.allow(&self.place.join(name).to_string_lossy()));
         let left_out = BTreeSet::from_iter(files().filter_map(|(_, (name, source))| {
             let Source::Exact(path) = source else { return None };
-            (with_credentials.contains(name)
-                || self.credentials.occur_in(lines_of(path), is_executable(path)))
-            .then(|| name.clone())
+            let is_executable = is_executable(path);
+            let has_secret = |line: String| {
+                starts_key(&line) && !is_executable || self.secrets.occur_in(&line, is_executable)
+            };
+            lines_of(path).any(has_secret).then(|| name.clone())
         }));
-        for (name, number, line) in hinted {
-            // A line with a path of the run, whose name is a time, would always look suspicious.
-            let line = line.replace(&*self.place.to_string_lossy(), "");
-            if is_suspicious(&self.credentials.scrub_output(&line)) {
-                self.suspicious.entry(name.clone()).or_default().insert(number);
-            }
-        }
         for (_, group) in &mut self.groups {
             group.retain(|(name, _)| !left_out.contains(name));
         }
@@ -221,9 +206,8 @@ impl Contents {
     }
 
     fn leave_out(&mut self, name: &Path) {
-        self.suspicious.remove(name);
         self.notes.insert(format!(
-            "{} is left out, because it holds credentials; a replay may need one of your own",
+            "{} is left out, because it may hold credentials; a replay may need one of your own",
             name.display()
         ));
     }
@@ -276,9 +260,9 @@ impl Contents {
         let Some(file) = &run.file else { return Ok(None) };
         let system = PortableSystem::read(Path::new(file), run.variant.trim_start_matches(':'), directory)
             .with_context(|| format!("the system file {file} is not packed"))?;
-        self.credentials.add(&system.password);
+        self.secrets.add(&system.password);
         for (name, value) in &system.named.env {
-            self.credentials.add(value);
+            self.secrets.add(value);
             self.notes.insert(format!(
                 "the password in {name} is left out; set that variable to replay"
             ));
@@ -422,14 +406,9 @@ impl Contents {
         let known = text.as_deref().unwrap_or_default();
         // Keep an empty file even if its name suggests a credential. It contains no secret, and in a crash state the
         // empty file may itself be the evidence of the bug.
-        if is_credential(name, known) && file.metadata()?.len() > 0 {
-            self.credentials.add(known.trim());
-            self.credentials.extract(name, known);
+        if file.metadata()?.len() > 0 && self.secrets.add_file(name, known) {
             self.leave_out(name);
             return Ok(None);
-        }
-        if may_be_key(known) {
-            self.suspicious.entry(name.to_owned()).or_default().insert(1);
         }
         // A node's disk is in findings/NUMBER/NODE/data.
         let is_on_disk = name.starts_with("findings") && name.iter().nth(3).is_some_and(|it| it == "data");
@@ -440,7 +419,7 @@ impl Contents {
     }
 
     fn redacted(&mut self, name: &Path, text: &str) -> Source {
-        let redacted = self.credentials.extract(name, text);
+        let redacted = self.secrets.extract(name, text);
         if redacted != text {
             self.notes.insert(format!(
                 "{} has {STAND_IN} in place of some values, and may still hold secrets",
@@ -516,32 +495,15 @@ fn lines_of(path: &Path) -> impl Iterator<Item = String> + use<> {
     (lines.into_iter().flatten()).map(|line| String::from_utf8_lossy(&line).into_owned())
 }
 
-/// Extracts the printable strings of a possibly binary file, each with its line number. Lines are split at unprintable
-/// characters, because a whole line of a binary file can be too long for the credential patterns.
-fn printable_parts(path: &Path) -> impl Iterator<Item = (usize, String)> + use<> {
-    (1..).zip(lines_of(path)).flat_map(|(number, line)| {
+/// The printable strings of a possibly binary file. Lines are split at unprintable characters, because a whole line of a
+/// binary file can be too long for the credential patterns.
+fn printable_parts(path: &Path) -> impl Iterator<Item = String> + use<> {
+    lines_of(path).flat_map(|line| {
         let parts = line
             .trim_matches('\0')
             .split(|c: char| c < ' ' && c != '\t' || c == char::REPLACEMENT_CHARACTER);
-        Vec::from_iter(
-            parts
-                .filter(|it| it.len() >= SHORTEST_PART)
-                .map(|it| (number, it.to_owned())),
-        )
+        Vec::from_iter(parts.filter(|it| it.len() >= SHORTEST_PART).map(str::to_owned))
     })
-}
-
-/// The numbered lines that appear to contain a credential.
-fn hinted_lines(lines: impl Iterator<Item = (usize, String)>) -> Vec<(usize, String)> {
-    let mut counts = BTreeMap::new();
-    let hinted = lines.filter(|(_, line)| {
-        after_hint(line).is_some_and(|rest| {
-            let count = counts.entry(rest.replace(char::is_numeric, "")).or_insert(0);
-            *count += 1;
-            *count <= SEARCHED_LINES.1
-        })
-    });
-    hinted.take(SEARCHED_LINES.0).collect()
 }
 
 /// Maps a path to its place in `system/`, which stands for the deepest folder that holds `here` and all `files`.

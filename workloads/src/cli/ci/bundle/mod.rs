@@ -4,7 +4,6 @@
 //! dropped entirely and reported, because a silently truncated history could be mistaken for a complete one.
 
 mod contents;
-mod credentials;
 mod links;
 mod review;
 mod system;
@@ -24,8 +23,8 @@ use super::{Found, Severity, runs};
 use crate::config::latest;
 use crate::finding::Control;
 use crate::record::origin::packed_name;
+use crate::secrets::{self, STAND_IN, Secrets, Text, suspects};
 use contents::{Contents, Kind, ORDER, Source};
-use credentials::Credentials;
 use review::Review;
 
 /// The file that lists what the bundle includes and omits.
@@ -74,12 +73,15 @@ pub(crate) fn bundle(args: &BundleArgs, has_traffic: bool) -> Result<()> {
     let mut tally = Tally::default();
     let mut review = Review::default();
     let (mut runs, mut contents) = (Vec::new(), Vec::new());
+    // What one run shows to be a secret is replaced in all of them.
+    let mut secrets = secrets::all().clone();
     for run in given {
         // The evidence of a control's finding is in the control's own folder.
         let folder = run.path.clone();
         let control = Control::failed_run(&folder).map(Found::at).transpose()?;
         for run in control.into_iter().chain([run]) {
-            let mut files = Contents::of(&run, &folder)?;
+            let mut files = Contents::of(&run, &folder, secrets)?;
+            secrets = std::mem::take(&mut files.secrets);
             if has_traffic {
                 files.add_traffic(&run.path);
             }
@@ -89,7 +91,7 @@ pub(crate) fn bundle(args: &BundleArgs, has_traffic: bool) -> Result<()> {
     }
     let mut hunts = Vec::new();
     for path in &args.paths {
-        let hunt = Contents::of_hunt(&path.canonicalize()?, &contents);
+        let hunt = Contents::of_hunt(&path.canonicalize()?);
         if hunts.iter().all(|other: &Contents| other.place != hunt.place) {
             hunts.push(hunt);
         }
@@ -104,16 +106,6 @@ pub(crate) fn bundle(args: &BundleArgs, has_traffic: bool) -> Result<()> {
     }
     for (run, contents) in runs.iter().zip(&contents) {
         tally.notes.extend(contents.notes.iter().cloned());
-        tally
-            .notes
-            .extend(contents.suspicious.iter().map(|(file, lines)| {
-                let numbers = Vec::from_iter(lines.iter().take(20).map(usize::to_string)).join(", ");
-                let more = if lines.len() > 20 { " and later ones" } else { "" };
-                format!(
-                    "a credential may remain in {}: review line {numbers}{more}",
-                    contents.place.join(packed_name(file)).display()
-                )
-            }));
         // The system files of a campaign's valid runs must not displace anything of its failed runs.
         let is_last = |kind| kind == Kind::System && run.severity() == Severity::Valid;
         groups.extend(
@@ -134,7 +126,7 @@ pub(crate) fn bundle(args: &BundleArgs, has_traffic: bool) -> Result<()> {
         for (name, source) in group {
             let room = left.checked_sub(listing(name)).filter(|_| may_fit);
             let name = run.place.join(packed_name(name));
-            let copied = room.map(|room| copy(source, &out.join(&name), &run.credentials, room));
+            let copied = room.map(|room| copy(source, &out.join(&name), kind, &secrets, room));
             let name = name.display().to_string();
             match copied.transpose()?.flatten().zip(room) {
                 Some((size, room)) => {
@@ -195,7 +187,7 @@ impl Source {
         }
     }
 
-    fn write(&self, sink: &mut dyn Write, credentials: &Credentials) -> io::Result<()> {
+    fn write(&self, sink: &mut dyn Write, redact: &dyn Fn(&str) -> String) -> io::Result<()> {
         let lines = |path: &Path, sink: &mut dyn Write| {
             let (mut file, mut sink, mut line) = (
                 BufReader::new(File::open(path)?),
@@ -203,13 +195,16 @@ impl Source {
                 Vec::new(),
             );
             while file.read_until(b'\n', &mut line)? > 0 {
-                sink.write_all(&credentials.scrub(&line))?;
+                for chunk in line.utf8_chunks() {
+                    sink.write_all(redact(chunk.valid()).as_bytes())?;
+                    sink.write_all(chunk.invalid())?;
+                }
                 line.clear();
             }
             sink.flush()
         };
         match self {
-            Self::Text(text) => sink.write_all(credentials.scrub_source(text).as_bytes()),
+            Self::Text(text) => sink.write_all(redact(text).as_bytes()),
             Self::File(path) => lines(path, sink),
             Self::Compressed(path) => {
                 let mut packer = GzEncoder::new(sink, Compression::default());
@@ -253,7 +248,7 @@ impl Tally {
 }
 
 /// Writes a file, and returns its size. Returns `None` if it needs more than `room`.
-fn copy(source: &Source, to: &Path, credentials: &Credentials, room: u64) -> Result<Option<u64>> {
+fn copy(source: &Source, to: &Path, kind: Kind, secrets: &Secrets, room: u64) -> Result<Option<u64>> {
     let failed = || format!("cannot pack {}", to.display());
     let folder = to.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder).with_context(failed)?;
@@ -262,7 +257,16 @@ fn copy(source: &Source, to: &Path, credentials: &Credentials, room: u64) -> Res
         written: 0,
         room,
     };
-    match source.write(&mut sink, credentials) {
+    let redact = |text: &str| match kind {
+        Kind::Log => {
+            let line = secrets.replace(text, Text::Store);
+            suspects(&line).fold(line.to_string(), |line, word| line.replace(word, STAND_IN))
+        }
+        Kind::History => secrets.replace_in_json(text, Text::History),
+        Kind::Results | Kind::Report | Kind::CrashState => secrets.replace_in_report(to, text),
+        _ => secrets.replace(text, Text::Prose).into_owned(),
+    };
+    match source.write(&mut sink, &redact) {
         Ok(()) => Ok(Some(sink.written)),
         Err(error) if error.kind() == ErrorKind::QuotaExceeded => {
             fs::remove_file(to).with_context(failed)?;
@@ -539,16 +543,15 @@ mod tests {
     }
 
     #[test]
-    fn logged_password_is_removed_and_a_doubtful_line_is_listed() {
+    fn logged_password_and_suspected_one_are_removed() {
         let root = tempfile::tempdir().expect("a folder");
         let log = "opening pg://app:app@db\nlock token=17\nlogin with hunter22\n";
         let files = ["store/t/1/n1/node.log", "store/t/1/report.html"].map(|name| (name, log));
         let run = bundled_project(root.path(), "true", &files);
         assert_eq!(
             text_of(run.join("report.html")),
-            log.replace(":app@", ":REDACTED@")
+            log.replace(":app@", ":REDACTED@").replace("hunter22", "REDACTED")
         );
-        assert!(text_of(run.join("../../bundle.txt")).contains("n1/node.log.gz: review line 3\n"));
     }
 
     #[test]
@@ -564,7 +567,7 @@ mod tests {
             ("secrets.json", "", true),
             ("locks", "\0\x01lock token=17\0", true),
             ("main.py", "password = args.password", true),
-            ("node-id", "Zq81hhT2Zq81hhT2Zq81", true),
+            ("node-id", "Zq81hhT2Zq81hhT2Zq81", false),
         ];
         let names = files.map(|(name, ..)| format!("store/t/1/findings/1/n1/data/{name}"));
         let written = Vec::from_iter(
@@ -585,7 +588,6 @@ mod tests {
                 "{list}"
             );
         }
-        assert!(list.contains("data/node-id: review line 1\n"), "{list}");
     }
 
     #[test]
