@@ -73,6 +73,10 @@ pub(crate) struct Machine {
     program: OnceLock<FileIdentity>,
 }
 
+/// Why the tracer has killed a node.
+const TRAPPED: &str =
+    "it stopped at a breakpoint that Ordeal could not remove; leave that code out of `functions`";
+
 /// One of a node's processes.
 struct Started {
     child: Child,
@@ -157,8 +161,7 @@ impl Machine {
         }
         // After a restart, the system might show a loss of data that only the tracer has caused.
         if matches!(*process, Process::Dead { asked: false, .. }) && self.was_killed_by_tracer() {
-            let why = "it stopped at a breakpoint that Ordeal could not remove; do not trace this program's `functions`";
-            return Err(self.not_started(&self.launches()[0], &std::io::Error::other(why)));
+            return Err(self.not_started(&self.launches()[0], &std::io::Error::other(TRAPPED)));
         }
         mark_restart(&self.spec.log);
         self.initialise(spawner)?;
@@ -367,6 +370,9 @@ impl Machine {
             let how = status.map_or_else(String::new, |status| format!(" with {status}"));
             // The exit is reported even if the log cannot be written.
             let _ = (self.open_log()).and_then(|mut log| writeln!(log, "ordeal: `{launch}` exited{how}"));
+        }
+        if self.was_killed_by_tracer() {
+            let _ = (self.open_log()).and_then(|mut log| writeln!(log, "ordeal: {TRAPPED}"));
         }
         Process::Dead { asked, status }
     }
