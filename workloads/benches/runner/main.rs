@@ -96,6 +96,15 @@ fn finish(mut run: Child, store: &Path) -> Result<History> {
     Ok(history)
 }
 
+/// Operations a second, without the final reads.
+fn rate_of(history: &History, args: &Args) -> f64 {
+    let end = Duration::from_secs(args.seconds);
+    let load = history
+        .operations()
+        .filter(|it| Duration::from_nanos(it.invoked_at().0) < end);
+    load.count() as f64 / end.as_secs_f64()
+}
+
 fn latency(args: &Args, store: &Path) -> Result<()> {
     let baseline = floor::lateness(args.rate, Duration::from_secs(args.seconds))?;
     let stand_ins = StandIns::start(args.nodes)?;
@@ -115,11 +124,20 @@ fn latency(args: &Args, store: &Path) -> Result<()> {
     ];
     let history = finish(start(args, store, &flags)?, store)?;
     let served = stand_ins.end();
+    let results: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(store.join("latest/results.json"))?)?;
+    // The history omits this prefix.
+    let prefix = results["settings"]["key prefix"]
+        .as_str()
+        .context("the run has no key prefix")?;
     let added = history
         .operations()
         .filter(|it| it.f() == "set")
         .filter_map(|set| {
-            let in_node = served.get(&(set.key()?.as_str()?.to_owned(), set.input().to_string()))?;
+            let in_node = served.get(&(
+                format!("{prefix}{}", set.key()?.as_str()?),
+                set.input().to_string(),
+            ))?;
             let due = set.intended().unwrap_or(set.invoked_at());
             Some(Duration::from_nanos(set.completed_at()?.0.saturating_sub(due.0)).saturating_sub(*in_node))
         });
@@ -131,7 +149,7 @@ fn latency(args: &Args, store: &Path) -> Result<()> {
     );
     println!(
         "latency, against mock nodes that respond at once: {rate} operations a second scheduled, {} completed",
-        history.operations().len() as u64 / args.seconds
+        rate_of(&history, args).round()
     );
     println!("  added by the runner: {}", percentiles(added));
     println!(
@@ -159,7 +177,7 @@ fn throughput(args: &Args, store: &Path) -> Result<()> {
         store,
         &["--nodes", &nodes, "--net", &args.net, "--rate", "1000000"],
     )?;
-    while !store.join("latest/history.jsonl").exists() && run.try_wait()?.is_none() {
+    while !store.join("current/history.jsonl").exists() && run.try_wait()?.is_none() {
         std::thread::sleep(Duration::from_millis(10));
     }
     // Stop sampling while the load is still on, because the clients' threads exit with it.
@@ -167,7 +185,7 @@ fn throughput(args: &Args, store: &Path) -> Result<()> {
     let (before, stolen) = (Usage::of(run.id()), processors::stolen()?);
     std::thread::sleep(sampled);
     let (after, stolen) = (Usage::of(run.id()), processors::stolen()? - stolen);
-    let rate = finish(run, store)?.operations().len() as f64 / args.seconds as f64;
+    let rate = rate_of(&finish(run, store)?, args);
     println!(
         "throughput, {nodes} kvnodes in the lab and {} unthrottled clients: {rate:.0} operations a second",
         args.concurrency
