@@ -11,4 +11,4 @@ pub mod fs;
 pub mod net;
 pub(crate) mod out;
 pub mod rng;
-pub(crate) mod worker;
+pub mod worker;

@@ -2,20 +2,19 @@
 #![allow(clippy::disallowed_methods)]
 
 /// A consumer of a job queue.
-pub(crate) trait Queued: Send + 'static {
+pub trait Queued: Send + 'static {
     /// Processes jobs until the queue is closed.
     fn run(self)
     where
         Self: Sized;
     /// Processes the jobs that are already queued, without waiting.
-    #[cfg(feature = "simulation")]
     fn catch_up(&mut self);
 }
 
 /// Runs a [`Queued`] on a dedicated thread. A simulation has one thread and a virtual clock, so there each
 /// job runs as soon as it is queued and takes no time.
 #[derive(Clone)]
-pub(crate) struct Worker {
+pub struct Worker {
     #[cfg(feature = "simulation")]
     work: std::sync::Arc<parking_lot::Mutex<dyn Queued>>,
 }
@@ -26,7 +25,7 @@ impl Worker {
     ///
     /// # Panics
     /// When the system cannot start one.
-    pub(crate) fn start(name: &str, work: impl Queued) -> Worker {
+    pub fn start(name: &str, work: impl Queued) -> Worker {
         std::thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || work.run())
@@ -35,7 +34,7 @@ impl Worker {
     }
 
     /// Signals that a job was queued. Does nothing here, because the queue wakes the thread.
-    pub(crate) fn wake(&self) {}
+    pub fn wake(&self) {}
 }
 
 #[cfg(feature = "simulation")]
@@ -55,9 +54,7 @@ impl Worker {
 /// Runs slow or disk-bound work on a blocking thread. A simulation runs it as an ordinary task, to stay
 /// deterministic.
 #[cfg(not(feature = "simulation"))]
-pub(crate) fn aside<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> tokio::task::JoinHandle<T> {
+pub fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> tokio::task::JoinHandle<T> {
     tokio::task::spawn_blocking(work)
 }
 

@@ -496,7 +496,6 @@ impl Queued for Writer {
         }
     }
 
-    #[cfg(feature = "simulation")]
     fn catch_up(&mut self) {
         while let Ok(job) = self.jobs.next(Some(Duration::ZERO)) {
             let written = self.write(job);
