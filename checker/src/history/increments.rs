@@ -1,4 +1,4 @@
-//! Reads increments that name their key in their value and return `{key new}`, as in Jepsen's monotonic test of TiDB.
+//! Reads increments that name their key in their value and return `{key new}` or `[key new]`, as in Jepsen's monotonic test of TiDB.
 
 use super::{History, Operation, Outcome, Value, Word, by_name};
 
@@ -8,10 +8,11 @@ fn keyed(operation: Operation<'_>) -> Option<(Value, Value)> {
     if operation.outcome() != Outcome::Ok {
         return Some((key, Value::Nil));
     }
-    match operation.output().as_map()? {
-        [(named, new)] if by_name(named.clone()) == by_name(key.clone()) => Some((key, new.clone())),
-        _ => None,
-    }
+    let output = operation.output();
+    let ((Some([(named, new)]), _) | (_, Some([named, new]))) = (output.as_map(), output.as_list()) else {
+        return None;
+    };
+    (by_name(named.clone()) == by_name(key.clone())).then(|| (key, new.clone()))
 }
 
 /// Adds 1 to each counter in a result.

@@ -254,10 +254,23 @@ fn omitted_fields(history: &History) -> Vec<String> {
 /// such as `swapped=absent`. With `of_results`, a read whose result may not be a value gets one such as `read=empty`.
 fn replies(operation: Operation<'_>, omitted: &[String], of_results: bool) -> Vec<String> {
     let (f, record, history) = (operation.f(), operation.record(), operation.history);
+    if record.mismatched && record.outcome == Outcome::Fail {
+        return Vec::new();
+    }
     let error = operation.error().filter(|it| !means_no_error(it));
     let is_ok = record.outcome == Outcome::Ok;
-    let is_settled = record.mismatched && record.outcome == Outcome::Fail
-        || record.outcome == Outcome::Info && error.is_none();
+    // Most operations simply succeeded, and need no allocation.
+    let has_no_response = || record.output == record.input || record.output.is_pair() || is_read(f);
+    if is_ok
+        && !of_results
+        && error.is_none()
+        && omitted.is_empty()
+        && history.other.is_empty()
+        && has_no_response()
+    {
+        return Vec::new();
+    }
+    let is_settled = record.outcome == Outcome::Info && error.is_none();
     if is_settled || !(is_cas(f) || is_read(f) || is_ok && is_plain_write(f)) {
         return Vec::new();
     }

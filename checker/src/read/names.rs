@@ -172,8 +172,13 @@ impl Role {
             units.any(|unit| AFFIXES.contains(&unit))
         };
         let is_one_of = |stems: &[&str]| {
-            let mut splits = stems.iter().filter_map(|stem| name.split_once(stem));
-            splits.any(|(prefix, rest)| AFFIXES[..4].contains(&prefix) && is_suffix(rest))
+            let mut starts = AFFIXES[..4].iter().filter_map(|prefix| name.strip_prefix(prefix));
+            starts.any(|start| {
+                stems
+                    .iter()
+                    .filter_map(|stem| start.strip_prefix(stem))
+                    .any(is_suffix)
+            })
         };
         let roles = [
             (&CALL[..], Role::Call),

@@ -11,16 +11,19 @@ pub struct Renames(Vec<(String, String)>);
 
 impl Renames {
     /// The new name of a function, if it has one.
-    #[inline]
     pub(super) fn get(&self, f: &str) -> Option<&str> {
         let (_, new) = self.0.iter().find(|(old, _)| old.eq_ignore_ascii_case(f))?;
         Some(new)
     }
 
     /// The name that a function is checked under.
-    #[inline]
+    #[inline(always)]
     pub(super) fn apply<'a>(&'a self, f: &'a str) -> &'a str {
-        self.get(f).unwrap_or(f)
+        if self.0.is_empty() {
+            f
+        } else {
+            self.get(f).unwrap_or(f)
+        }
     }
 }
 

@@ -29,6 +29,11 @@ fn correct_and_broken_files_get_their_verdicts() {
         let history = sample(&format!("keyed-increments/{name}.edn"));
         assert_run(&[&history], "check a", code, "start at -1");
         assert_run(&[&history], "convert a c.jsonl; check c.jsonl", code, "");
+        let pairs = history
+            .replace("{0 0}", "[0 0]")
+            .replace("{1 0}", "[1 0]")
+            .replace("{1 1}", "[1 1]");
+        assert_run(&[&pairs], "check a", code, "start at -1");
         let transaction = sample(&format!("steps-with-colon/{name}.jsonl"));
         let transaction = transaction
             .replace(r#""f":"write""#, r#""f":"txn""#)

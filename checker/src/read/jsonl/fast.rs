@@ -514,7 +514,7 @@ mod tests {
             long.process,
             "{shown}"
         );
-        assert_eq!(Some(plain.kind), long.kind, "{shown}");
+        assert_eq!(Some(Ok(plain.kind)), long.kind, "{shown}");
         assert_eq!(name(Some(plain.f)), long.f, "{shown}");
         assert_eq!(value(plain.key), long.key, "{shown}");
         assert_eq!(
