@@ -44,7 +44,7 @@ pub enum Target {
 pub enum ConvertError {
     /// The history's model is neither named nor inferable.
     #[error(transparent)]
-    Check(#[from] CheckError),
+    Check(Box<CheckError>),
     /// The history is malformed for the target format.
     #[error(transparent)]
     History(#[from] HistoryError),
@@ -54,6 +54,12 @@ pub enum ConvertError {
     /// Writing failed.
     #[error("{0}")]
     Io(#[from] io::Error),
+}
+
+impl From<CheckError> for ConvertError {
+    fn from(error: CheckError) -> ConvertError {
+        ConvertError::Check(Box::new(error))
+    }
 }
 
 /// A history in Ordeal's format, with the implicit rules of its source format made explicit.

@@ -291,9 +291,11 @@ mod tests {
             event(1, EventKind::Info, Value::from(hostile)),
         ];
         let history = History::from_events(Header::for_model("kv"), events).expect("valid");
-        let mut found = Found::default();
-        found.sentence = Some(hostile.to_owned());
-        found.stuck = vec![hostile.to_owned()];
+        let found = Found {
+            sentence: Some(hostile.to_owned()),
+            stuck: vec![hostile.to_owned()],
+            ..Found::default()
+        };
         let page = page(&history, &found);
         assert_eq!(page.matches("<script").count(), 3);
         assert_eq!(page.matches("</script>").count(), 3);

@@ -112,10 +112,21 @@ fn a_truncated_stream_is_checked_up_to_its_end() {
         let header = lines.iter().position(|&byte| byte == b'\n').expect("a line") + 1;
         let there = &lines[..random.random_range(header..=lines.len())];
         let whole = History::read(there, None, &ReadOptions::default()).expect("a history");
+        let is_untested = crate::untested(&whole, &plain(), true).is_some();
         let whole = word(&check(&whole, &plain()).expect("judged").verdict);
+        let expected = if whole == "legal" && is_untested {
+            "unknown"
+        } else {
+            whole
+        };
         let pieces = Pieces { rest: there, random };
         let found = Monitor::stream(pieces, None, |_| Ok(plain())).expect("judged");
-        assert_eq!(word(&found.verdict), whole, "seed {seed}, {} bytes", there.len());
+        assert_eq!(
+            word(&found.verdict),
+            expected,
+            "seed {seed}, {} bytes",
+            there.len()
+        );
         match whole {
             "legal" => legal += 1,
             _ => illegal += 1,
