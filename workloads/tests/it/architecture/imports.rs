@@ -84,9 +84,6 @@ impl Imports {
         let Some(item) = path.get(known).filter(|item| !module.definitions.contains(*item)) else {
             return Some((home.to_vec(), path.join("::")));
         };
-        if home.first().is_some_and(|layer| layer == "compat") {
-            return Some((home.to_vec(), path.join("::")));
-        }
         if let Some(target) = module.names.get(item).filter(|target| !path.starts_with(target)) {
             return self.resolve(&[target, &path[known + 1..]].concat());
         }

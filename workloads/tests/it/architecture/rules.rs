@@ -14,20 +14,20 @@ pub(crate) fn layers(table: &str) -> Vec<&str> {
         .collect()
 }
 
-/// Every top-level module is a layer, and imports only the layers before it. `compat` may import all of them.
+/// Every top-level module is a layer, and imports only the layers before it.
 pub(crate) fn upward_imports(imports: &Imports, layers: &[&str]) -> Vec<String> {
-    let listed: BTreeSet<&str> = layers.iter().copied().chain(["compat"]).collect();
+    let listed: BTreeSet<&str> = layers.iter().copied().collect();
     let present = imports
         .modules()
         .filter_map(|module| module.first().map(String::as_str));
-    let present: BTreeSet<&str> = present.chain(["compat"]).collect();
+    let present: BTreeSet<&str> = present.collect();
     let differing = listed.symmetric_difference(&present);
     let mut lines: Vec<_> = differing
         .map(|name| format!("{name} must be both a module and a row of the table"))
         .collect();
     let rank = |module: &ItemPath| {
         let top = module.first()?;
-        layers.iter().chain(&["compat"]).position(|layer| layer == top)
+        layers.iter().position(|layer| layer == top)
     };
     for ((from, to), path) in imports.edges() {
         if rank(&from).is_some_and(|from| rank(&to) > Some(from)) {
@@ -38,7 +38,7 @@ pub(crate) fn upward_imports(imports: &Imports, layers: &[&str]) -> Vec<String> 
             ));
         }
     }
-    let globs = imports.parent_globs().filter(|module| module[0] != "compat");
+    let globs = imports.parent_globs();
     lines
         .extend(globs.map(|module| format!("{} hides its imports behind `use super::*`", module.join("::"))));
     lines
