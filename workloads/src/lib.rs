@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //! - The runner is the only writer of a history. The history includes the faults and their probes. A verdict rests on
-//!   that file, and on `control.json` and `simulation.json` if the run has them, so a run's folder can be analysed again.
+//!   that file, and on the records of its controls and its simulation, so a run's folder can be analysed again.
 //! - A client that gets no response retires its process id. It retries only operations with an idempotency key.
 //! - Every written value is unique for its key.
 //! - A run with too few operations, or whose faults had no effect, is unknown, never valid.

@@ -17,6 +17,7 @@ use super::timeline::{Injection, injections};
 use super::{LOAD, Plan};
 use crate::system::is_elsewhere;
 use crate::verdict::situation::{Situation, Situations};
+use crate::verdict::{Doubt, DoubtKind};
 
 /// The prefix of a header note about a fault that the run skips.
 pub(crate) const SKIPPED: &str = "skipped, not passed: ";
@@ -337,8 +338,8 @@ impl Coverage {
         )
     }
 
-    /// Adjusts the plan to the measurements: a slow system needs fewer operations, and no takeover is required of
-    /// one that did not fail over within the limit.
+    /// Adjusts the plan to the measurements: a slow system needs fewer operations. One that never failed
+    /// over has its own doubt.
     pub(crate) fn adjust(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         plan.takes_over &= !self.never_failed_over;
@@ -353,22 +354,29 @@ impl Coverage {
         plan
     }
 
-    /// Why the run is inconclusive, if its faults were too short for a failover.
-    pub(crate) fn doubt(&self) -> Option<String> {
-        if self.failover_ms.is_some() || self.never_failed_over {
+    /// Why the run is inconclusive, if it waited for a failover and saw none.
+    pub(crate) fn doubt(&self, plan: &Plan) -> Option<Doubt> {
+        if self.failover_ms.is_some() || self.never_failed_over && !plan.fails_over {
             return None;
+        }
+        if self.never_failed_over {
+            return Some(DoubtKind::NeverFailedOver.because(format!(
+                "no node took over from an isolated one within {}. If none should, add `failover = false` to [scope]; \
+                 if a failover takes longer, raise the second value of --fault-duration",
+                seconds(self.isolations.iter().map(|(_, it)| it.lasted_ms).max()?)
+            )));
         }
         let aimed = || self.isolations.iter().filter(|(_, it)| it.aimed);
         let (ended, first) = aimed().next()?;
         let started_ms = (ended.0 / 1_000_000).saturating_sub(first.lasted_ms);
         let fault = if self.has_leader { "leader fault" } else { "fault" };
-        Some(format!(
+        Some(DoubtKind::SituationMissed.because(format!(
             "no failover was seen: {fault}s lasted at most {}, and a failover may take {limit}. Omit --time-limit \
              or give at least {}s. With --ops the load must last that long; a --plan needs a {fault} of {limit}",
             seconds(aimed().map(|(_, it)| it.lasted_ms).max()?),
             (started_ms + first.limit_ms).div_ceil(1000) + AROUND_A_FAULT_S,
             limit = seconds(first.limit_ms),
-        ))
+        )))
     }
 }
 

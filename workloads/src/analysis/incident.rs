@@ -9,6 +9,7 @@ use crate::finding::{self, IncidentKind, Signature};
 use crate::record::results::Finding;
 
 /// A finding, with the details that the report shows.
+#[derive(Debug, Clone)]
 pub(crate) struct Incident {
     pub(crate) finding: Finding,
     /// A few words that name it.
@@ -43,7 +44,7 @@ impl Incident {
     }
 
     /// Converts the incident to a finding that can be matched against known bugs.
-    pub(super) fn occurrence(&self) -> finding::Finding {
+    pub(crate) fn occurrence(&self) -> finding::Finding {
         let signature = || (self.signature.clone()).unwrap_or_else(|| Signature::new(&self.finding.kind));
         self.identity.clone().unwrap_or_else(|| signature().into())
     }

@@ -53,7 +53,11 @@ pub use events::{Role, Standing, Violated};
 pub(crate) use fates::Backlog;
 pub use faults::FaultRecord;
 pub(crate) use faults::{FaultLog, bypassed_links};
-pub(crate) use liveness::{FEWEST_FAILURES, NEEDS_REPAIR, keep_stored_recovery, refused_keys_note};
+pub(crate) use incident::Incident;
+pub(crate) use liveness::{
+    Baseline, FEWEST_FAILURES, HAS_CONTROLS, NEEDS_REPAIR, audit_errors, keep_stored_recovery, needs_control,
+    refused_keys_note,
+};
 pub(crate) use lost_file::disk_losses;
 pub(crate) use missing_commits::missing_commits;
 pub(crate) use numbers::{count, percent};
@@ -93,6 +97,9 @@ pub struct Plan {
     /// Whether one node serves all clients, and another must take over when it fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_over: bool,
+    /// Whether a fault that waits for a failover must see one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_over: bool,
     /// How many replicas must be compared at the end; 0 if the system does not report replica state.
     #[serde(default, skip_serializing_if = "is_none")]
     pub replicas: usize,
@@ -404,6 +411,7 @@ mod tests {
                 churn: false,
                 everywhere: false,
                 takes_over: false,
+                fails_over: false,
                 replicas: 0,
             },
         )

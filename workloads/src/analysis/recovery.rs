@@ -9,6 +9,7 @@ use super::coverage::Coverage;
 use super::events::{Entry, Note};
 use super::exercise::Exercised;
 use super::incident::{Incident, is_write, last_write, node_of};
+use super::liveness::Baseline;
 use super::summary::Conduct;
 use super::{liveness, revision_order};
 use crate::cluster::divergences;
@@ -22,13 +23,14 @@ pub(crate) fn incidents(
     history: &History,
     conduct: &Conduct,
     coverage: &Coverage,
+    baseline: Baseline<'_>,
     last_log_line: impl Fn(&str) -> Option<String>,
 ) -> (Vec<Incident>, Option<Doubt>) {
     let crashes = conduct.died_by_themselves();
     let crashes = crashes.map(|(node, how)| crash(history, node, how, last_log_line(node)));
     let diverged = divergences(&conduct.replicas).into_iter();
     let diverged = diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes));
-    let (stalls, doubt) = liveness::check(history, conduct, coverage);
+    let (stalls, doubt) = liveness::check(history, conduct, coverage, baseline);
     let two_leaders = history
         .nemesis_events()
         .iter()

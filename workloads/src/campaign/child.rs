@@ -18,6 +18,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Notify, watch};
 
 use crate::record::folder::{Links, SLOT};
+use crate::runner::DEADLINE;
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
 
@@ -201,6 +202,8 @@ impl Attempts {
             .arg(&links.store)
             .env_remove(SLOT)
             .envs(links.slot.map(|slot| (SLOT, slot.to_string())))
+            .env_remove(DEADLINE)
+            .envs(job.stop.and_then(Stop::variable).map(|it| (DEADLINE, it)))
             // The nodes are already built, so the child must not build them again.
             .env_remove("CARGO")
             .envs(&self.env)
@@ -326,6 +329,11 @@ impl Child {
         let (mut last, mut last_error) = (String::new(), String::new());
         let deadline = tokio::time::sleep(start.unwrap_or(bound));
         tokio::pin!(deadline);
+        let has_started = || {
+            ["current", "latest"]
+                .iter()
+                .any(|it| links.path(it).join("history.jsonl").exists())
+        };
         let status = loop {
             let (count, late) = tokio::select! {
                 line = out.next(), if out.open() => {
@@ -347,6 +355,9 @@ impl Child {
                 count = signals.wait_for(|count| *count > passed_on) => (count.map_or(0, |count| *count), false),
                 Some(()) = async { stop.as_mut()?.await; Some(()) } => {
                     stop = None;
+                    if matches!(job.stop, Some(Stop::Load(_))) && has_started() {
+                        continue;
+                    }
                     if let Some(at) = job.stop.and_then(Stop::kill_at) {
                         start = None;
                         deadline.as_mut().reset(at.into());
@@ -358,11 +369,6 @@ impl Child {
             let Some(pid) = pid else { continue };
             // Errors are ignored below: a run that has already exited needs no signal.
             if late {
-                let has_started = || {
-                    ["current", "latest"]
-                        .iter()
-                        .any(|it| links.path(it).join("history.jsonl").exists())
-                };
                 if let Some(start) = start.take() {
                     if has_started() {
                         deadline

@@ -12,13 +12,13 @@
 
 mod bugs;
 mod child;
+pub(crate) mod control;
 mod execute;
 mod experiment;
 pub(crate) mod hunt;
 mod job;
 pub(crate) mod journal;
 mod keep;
-pub(crate) mod known;
 pub(crate) mod kubernetes;
 pub(crate) mod matrix;
 pub(crate) mod reduce;

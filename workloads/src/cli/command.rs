@@ -211,9 +211,9 @@ Examples:
     /// The first process of the guest of `--simulate`
     #[command(hide = true, name = crate::simulation::IN_GUEST)]
     InGuest,
-    /// The process that starts the control of a run with known bugs
+    /// The process that starts the controls of a run
     #[command(hide = true, name = crate::runner::control::HELPER)]
-    KnownBugControl { arguments: Vec<String> },
+    Control { arguments: Vec<String> },
     /// The process that passes requests to the program of an embedded store
     #[command(hide = true, name = embedded::HOST)]
     EmbeddedHost(HostArgs),

@@ -16,7 +16,7 @@ use crate::campaign::kubernetes::serve_job_pod;
 use crate::campaign::matrix::Matrix;
 use crate::campaign::reduce::Failing;
 use crate::campaign::replay::Replay;
-use crate::campaign::{known, soak};
+use crate::campaign::{control, soak};
 use crate::client::embedded;
 use crate::cluster::kubernetes::Order;
 use crate::config::{RunArgs, Settings};
@@ -144,7 +144,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Completion { shell } => Ok(print(completion::script(shell))),
         Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),
         Command::EmbeddedRelay { address } => embedded::relay(address).map(success).map_err(Harness),
-        Command::KnownBugControl { arguments } => known::serve(&arguments).map(success).map_err(Harness),
+        Command::Control { arguments } => control::serve(&arguments).map(success).map_err(Harness),
         Command::InPod => in_pod().map(success).map_err(Input),
         Command::InGuest => crate::simulation::init::serve().map(success).map_err(Input),
         Command::JobPod { words } => {

@@ -53,7 +53,7 @@ pub(crate) use lab::LabSpec;
 pub(crate) use leader::LeaderProber;
 use leader::ProberSlot;
 pub use network::enter;
-pub(crate) use network::{Isolation, LabNetwork, NOT_ON_LOOPBACK, loopback_reason};
+pub(crate) use network::{Isolation, LabNetwork, NOT_ON_LOOPBACK, is_link_fault, loopback_reason};
 pub(crate) use programs::programs_folder;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};

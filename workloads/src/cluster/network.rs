@@ -91,11 +91,15 @@ impl LabNetwork {
     }
 }
 
+/// Whether `fault` needs the proxies between plain processes.
+pub(crate) fn is_link_fault(fault: &FaultSpec) -> bool {
+    matches!(fault.kind.needs(), Ability::Partition | Ability::Links)
+}
+
 /// Chooses how nodes on loopback reach each other. With `Routing::PerSender`, the nodes know the same member by
 /// different addresses. That can break a store that depends on those addresses, for example to place its keys, so it is
 /// chosen only if a link fault may be injected.
 pub(super) fn routing(plan: &StartPlan<'_>) -> Routing {
-    let is_link_fault = |it: &FaultSpec| matches!(it.kind.needs(), Ability::Partition | Ability::Links);
     if plan.system.advertises() {
         Routing::Advertised
     } else if plan.has_all_faults && !plan.faults.iter().any(is_link_fault) {

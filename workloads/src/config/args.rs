@@ -178,9 +178,12 @@ pub struct RunArgs {
     /// Repeat the requests and faults in this file, which a finding of the exercise workload has in its folder
     #[arg(long, value_name = "FILE", help_heading = LOAD)]
     pub(crate) script: Option<PathBuf>,
-    /// Start no control run after a known bug. Experiments use it, since they look for one finding only
+    /// Start no control run. Experiments use it, since they look for one finding only
     #[arg(long, hide = true)]
     pub(crate) no_control: bool,
+    /// Audit the store at the end as if there had been a fault; for the control of a stall
+    #[arg(long, hide = true, requires = "plan")]
+    pub(crate) stall_control: bool,
     /// Let the files that match this pattern survive every power failure, to test whether a bug needs their loss
     #[arg(long, value_name = "GLOB", help_heading = FAULTS)]
     pub(crate) spare: Option<FilePattern>,

@@ -261,6 +261,9 @@ impl Settings {
         if self.simulation.is_some() {
             words.push("--simulate".to_owned());
         }
+        if self.is_stall_control {
+            words.push("--stall-control".to_owned());
+        }
         if self.short_wait {
             words.push("--short-wait".to_owned());
         }

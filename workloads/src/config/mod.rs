@@ -135,6 +135,8 @@ pub(crate) struct Settings {
     /// The results directory.
     pub(crate) store: PathBuf,
     pub(crate) discard_data: bool,
+    /// Whether the run is the control of a stall.
+    pub(crate) is_stall_control: bool,
     /// The value of `--capture`.
     pub(crate) capture: Option<Keep>,
     /// Whether `--trace-writes` was given. See [`Self::traces_writes`].
@@ -241,6 +243,13 @@ impl Settings {
     /// Whether a fault should wait for other nodes to take over.
     pub(crate) fn may_fail_over(&self) -> bool {
         self.system.scope.failover.unwrap_or_else(|| self.has_replicas())
+    }
+
+    /// Whether a run in which no node ever takes over must not pass. Clients that stay at the first node expect no
+    /// failover.
+    pub(crate) fn promises_failover(&self) -> bool {
+        let is_usable = self.system.clients == crate::system::Clients::All;
+        (self.system.scope.failover).unwrap_or(is_usable && self.has_replicas())
     }
 
     /// The name of the test, which is its directory in the results directory: `kvnode-register`.

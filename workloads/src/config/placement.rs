@@ -60,6 +60,11 @@ impl Placement {
         })
     }
 
+    /// Whether Ordeal starts the cluster, and so can start another like it.
+    pub(crate) fn starts_cluster(&self) -> bool {
+        self.endpoints.is_empty() && self.pods.selector.is_none()
+    }
+
     /// Whether the run uses a cluster of the user's own.
     pub(crate) fn is_own(&self) -> bool {
         !self.endpoints.is_empty() || self.compose_file.is_some() || self.pods.selector.is_some()

@@ -96,6 +96,7 @@ impl Settings {
             functions: args.functions.clone(),
             discard_data: args.discard_data,
             capture: args.capture,
+            is_stall_control: args.stall_control,
             trace_writes: args.trace_writes,
             simulation: args.simulation(),
             system_name: args.system.clone(),

@@ -9,6 +9,7 @@
 //! - A signature that a release printed still fits its bug.
 
 mod backtrace;
+mod contrast;
 mod control;
 mod death;
 mod incident;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::secrets::{redact, without_secret_words};
 
+pub(crate) use contrast::{Blamed, Contrast, Contrasts};
 pub(crate) use control::Control;
 pub(crate) use death::{Death, EARLIER_ERROR};
 pub(crate) use incident::IncidentKind;

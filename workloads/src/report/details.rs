@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::exhibits::Exhibits;
 use super::log_digest::LogDigest;
 use super::onset::OnsetDetails;
-use crate::analysis::Diagnosis;
 use crate::analysis::exercise::DumpCheck;
+use crate::analysis::{Diagnosis, Incident};
 use crate::verdict::Assessment;
 
 #[derive(Debug, Default)]
@@ -14,6 +14,8 @@ pub(crate) struct Details {
     pub(crate) assessment: Assessment,
     /// For the workload `exercise`, whose input has no analysis.
     pub(crate) dumps: Option<DumpCheck>,
+    /// The findings that have no counterexample.
+    pub(crate) incidents: Vec<Incident>,
     pub(crate) diagnosis: Option<Diagnosis>,
     /// The log digests, by node name.
     pub(crate) logs: BTreeMap<String, LogDigest>,

@@ -18,7 +18,7 @@ use super::scale::{clock, duration, seconds};
 use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count, life};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::exercise::DumpCheck;
-use crate::analysis::{Conduct, Coverage, Diagnosis, Violated, incidents};
+use crate::analysis::{Conduct, Coverage, Diagnosis, Violated};
 use crate::verdict::Grade;
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
@@ -241,19 +241,16 @@ impl Brief {
 
     /// Describes a finding that has no counterexample.
     fn finding(&mut self, input: &ReportInput<'_>, details: &Details, finding: &Finding) {
-        let history = input.history;
-        let last_log_line = |name: &str| {
-            let node = input.run.nodes.iter().find(|node| node.name == name)?;
-            details.crash_quote(name, &node.log.tail)
-        };
-        let conduct = Conduct::of(history);
-        let (incidents, _) = incidents(history, &conduct, &Coverage::of(history), last_log_line);
-        let Some(incident) = incidents.into_iter().find(|it| it.finding.kind == finding.kind) else {
+        let Some(incident) = (details.incidents.iter())
+            .find(|it| it.finding.kind == finding.kind)
+            .cloned()
+        else {
+            let conduct = Conduct::of(input.history);
             // Only the finding's sentence is known, for example for a violation proved on one key after the check gave
             // up.
             let on_key = conduct.violated.as_ref().map(Violated::on_key);
             self.headline = capital(&shortened(&finding.kind, 40)) + &on_key.unwrap_or_default();
-            // A stall that release 0.4.0 stored has its headline at the start of its sentence.
+            // A stall of a run without an audit has its headline at the start of its sentence.
             if let Some((headline, _)) = finding
                 .sentence
                 .split_once("; ")

@@ -1,7 +1,8 @@
-//! Asks for the control of a run that met only known bugs, and applies its outcome to the verdict.
+//! Asks for the controls of a run: that of a stall, that of changed addresses, and that of a known bug.
 //!
 //! A runner cannot leave its lab to start another cluster. So a helper process is started beforehand, and waits outside
-//! for a [`Request`] on its standard input. A second line interrupts it. It writes `control.json` and exits.
+//! for [`Request`]s on its standard input, which is a socket. It writes each outcome to the run's folder, and then replies
+//! with one byte. An empty line interrupts it.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
@@ -17,14 +18,14 @@ use serde::{Deserialize, Serialize};
 use super::signals::Signals;
 use crate::cluster::kubernetes::Link;
 use crate::config::Settings;
-use crate::finding::{Control, KnownBug, Trigger};
+use crate::finding::{Blamed, Contrast, Contrasts, Control, KnownBug, Trigger};
 use crate::record::folder::{link, link_names, write_whole};
 use crate::simulation::guest;
 use crate::verdict::situation::Situations;
 use crate::verdict::{Assessment, DoubtKind};
 
 /// The helper's subcommand.
-pub(crate) const HELPER: &str = "known-bug-control";
+pub(crate) const HELPER: &str = "control";
 
 /// The connection to the helper, or `None` if controls are skipped. It is not set when a run is only analyzed.
 static CONNECTION: OnceLock<Option<UnixStream>> = OnceLock::new();
@@ -32,7 +33,13 @@ static CONNECTION: OnceLock<Option<UnixStream>> = OnceLock::new();
 static FAILED: OnceLock<PathBuf> = OnceLock::new();
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Request {
+pub(crate) enum Request {
+    Contrast { folder: PathBuf, blamed: Blamed },
+    KnownBug(KnownBugRequest),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct KnownBugRequest {
     pub(crate) folder: PathBuf,
     pub(crate) trigger: Trigger,
     /// Whether the run was conclusive, so that its `plan.json` has all the faults.
@@ -44,7 +51,7 @@ pub(crate) struct Request {
 pub(crate) fn run(config: &Settings, skips_control: bool) -> Result<u8> {
     if skips_control {
         let _ = CONNECTION.set(None);
-    } else if !config.known_bugs().is_empty()
+    } else if !config.is_stall_control
         && !config.families.is_empty()
         && !guest::is_inside()
         && Link::get().is_none()
@@ -74,7 +81,7 @@ fn start_helper(config: &Settings) -> std::io::Result<UnixStream> {
     helper.stdin(OwnedFd::from(theirs)).spawn().map(|_| ours)
 }
 
-/// Returns when the helper has exited.
+/// Returns when the helper has replied or exited.
 fn ask(mut helper: &UnixStream, request: &Request, mut signals: Option<&Signals>) -> Result<()> {
     writeln!(helper, "{}", serde_json::to_string(request)?)?;
     while helper
@@ -86,6 +93,28 @@ fn ask(mut helper: &UnixStream, request: &Request, mut signals: Option<&Signals>
         }
     }
     Ok(())
+}
+
+/// The outcome of the control of the run in `dir` that leaves out what is `blamed`. A run that has just ended performs
+/// that control now.
+pub(super) fn contrast(dir: &Path, blamed: Blamed, signals: Option<&Signals>) -> Option<Contrast> {
+    let folder = dir.to_owned();
+    // After an error there is no outcome, and so no finding and no pass.
+    let _ = match CONNECTION
+        .get()
+        .filter(|_| signals.and_then(Signals::came).is_none())
+    {
+        Some(Some(helper)) => ask(helper, &Request::Contrast { folder, blamed }, signals),
+        Some(None) => save_contrast(dir, blamed, Contrast::Skipped),
+        None => Ok(()),
+    };
+    Contrasts::read(dir).of(blamed).take()
+}
+
+pub(crate) fn save_contrast(dir: &Path, blamed: Blamed, contrast: Contrast) -> Result<()> {
+    let mut all = Contrasts::read(dir);
+    *all.of(blamed) = Some(contrast);
+    write_whole(&dir.join(Contrasts::FILE), &serde_json::to_vec_pretty(&all)?)
 }
 
 /// If all `findings` are known and one of them has a trigger, the control decides whether the run passes.
@@ -102,7 +131,7 @@ pub(super) fn apply(
     let Some((place, trigger)) = triggered.filter(|_| findings.iter().all(|it| it.known.is_some())) else {
         return;
     };
-    let request = Request {
+    let request = KnownBugRequest {
         folder: dir.to_owned(),
         trigger,
         is_complete: assessment.doubts().is_empty(),
@@ -113,7 +142,7 @@ pub(super) fn apply(
         .get()
         .filter(|_| signals.and_then(Signals::came).is_none())
     {
-        Some(Some(helper)) => ask(helper, &request, signals),
+        Some(Some(helper)) => ask(helper, &Request::KnownBug(request), signals),
         Some(None) => save(dir, &Control::Skipped),
         None => Ok(()),
     };

@@ -7,8 +7,8 @@ use super::analyze::{self, RunMetadata};
 use super::{GREATEST_RATE, Run};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::{
-    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, OPERATORS, OWN_NODES, Plan, consistency,
-    revision_order, sessions,
+    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, HAS_CONTROLS, LOAD, Minimum, OPERATORS, OWN_NODES, Plan,
+    consistency, revision_order, sessions,
 };
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::storm;
@@ -71,6 +71,7 @@ impl Run<'_> {
         if self.cluster.has_different_addresses() {
             (header.other).insert(analyze::DIFFERENT_ADDRESSES.to_owned(), true.into());
         }
+        (header.other).insert(HAS_CONTROLS.to_owned(), config.placement.starts_cluster().into());
         if config.system.retention {
             (header.other).insert(checker::RETENTION.to_owned(), true.into());
         }
@@ -197,6 +198,7 @@ impl Run<'_> {
             takes_over: config.system.clients == Clients::All
                 && config.system.sends_on()
                 && config.may_fail_over(),
+            fails_over: config.promises_failover(),
             churn: config.workload.is_about_members(),
             replicas: self.cluster.compared_replicas(&config.system),
         }

@@ -159,7 +159,10 @@ impl Run<'_> {
             steering: driver.steering(),
         };
         let load = async {
-            let load = workers.work(load, stop.subscribe()).await;
+            let load = tokio::select! {
+                load = workers.work(load, stop.subscribe()) => load,
+                never = recording.end_at_deadline() => match never {},
+            };
             // The load has ended, so stop the faults too.
             stop.send_replace(true);
             Ok(load?.inner.inner.load)

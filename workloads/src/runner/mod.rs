@@ -85,6 +85,7 @@ use signals::Signals;
 use workers::Workers;
 
 pub(crate) use analyze::analyze;
+pub(crate) use recording::DEADLINE;
 pub(crate) use simulated::{guest_inputs, run_to_stop};
 
 /// How long a node may go without a successful final read. The final reads as a whole get this long, or as long as the
@@ -280,7 +281,8 @@ impl Run<'_> {
         Ok(disks.map(disk_capture::DiskCapture::finish))
     }
 
-    /// Runs the load under its faults, and then the final phase. Returns the note of that, unless a signal came.
+    /// Runs the load under its faults, and then the final phase. Returns the note of that, unless a signal or the
+    /// deadline came.
     async fn load_and_read(
         &self,
         workers: &mut Workers,
@@ -306,18 +308,19 @@ impl Run<'_> {
         self.end_load(&*load, recording, signals);
         // Reset `stop` before checking for a violation, so that one that arrives after the check still stops the audit.
         recording.stop.send_replace(false);
-        if !is_decided() && recording.cut_short(signals, true).is_none() {
+        if !is_decided() && recording.failure(signals, true).is_none() {
             self.last_audit(workers, &mut driver, recording).await?;
         }
         recording.stop.send_replace(true);
         workers.steering = None;
-        if signals.came().is_some() {
-            driver.record_open_audit();
-        }
         let timing = self.config.timing();
         driver.record_measurements(timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64());
 
-        let decided = is_decided();
+        if recording.is_late() {
+            return Ok(None);
+        }
+        let is_abandoned = !driver.is_recovery_promised() && driver.pacing.recovery.overdue.is_some();
+        let decided = is_decided() || is_abandoned;
         let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
         let recovery = awaits_recovery.then_some(&driver.pacing);
         // The final reads go to every node.

@@ -1,6 +1,9 @@
 //! Records the history of a run, and tracks the conditions that can end the load early.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
@@ -16,6 +19,10 @@ use crate::analysis::{Note, Violated};
 use crate::record::recorder::Recorder;
 use crate::record::ring::Ring;
 
+/// The variable through which a campaign tells a run when its budget ends, in milliseconds since 1970.
+pub(crate) const DEADLINE: &str = "ORDEAL_DEADLINE";
+const BUDGET_ENDED: &str = "the budget ended";
+
 /// The history being written, and everything that may end the load early.
 pub(super) struct Recording {
     pub(super) recorder: Arc<Recorder>,
@@ -28,6 +35,7 @@ pub(super) struct Recording {
     pub(super) observer: Arc<Observer>,
     pub(super) assertions: Arc<Assertions>,
     pub(super) logs: tokio::task::JoinHandle<()>,
+    is_late: AtomicBool,
 }
 
 impl Recording {
@@ -48,8 +56,32 @@ impl Recording {
         });
     }
 
-    /// Why the load ended early, if it did. Flushes the history to find out whether it can be written.
+    /// Ends the load when the budget of the campaign that started this run ends, and then waits for ever.
+    pub(super) async fn end_at_deadline(&self) -> Infallible {
+        let millis = std::env::var(DEADLINE).ok().and_then(|it| it.parse().ok());
+        if let Some(deadline) = millis.map(|it| SystemTime::UNIX_EPOCH + Duration::from_millis(it)) {
+            tokio::time::sleep(deadline.duration_since(SystemTime::now()).unwrap_or_default()).await;
+            if !self.stop.send_replace(true) {
+                self.is_late.store(true, Ordering::Relaxed);
+                self.live
+                    .say("the budget has ended: stopping the load, and waiting for the store to recover");
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Whether the deadline has ended the load.
+    pub(super) fn is_late(&self) -> bool {
+        self.is_late.load(Ordering::Relaxed)
+    }
+
+    /// Why the load ended early, if it did.
     pub(super) fn cut_short(&self, signals: &Signals, keep_going: bool) -> Option<String> {
+        (self.failure(signals, keep_going)).or_else(|| self.is_late().then(|| BUDGET_ENDED.to_owned()))
+    }
+
+    /// Like [`Self::cut_short`], without the deadline. Flushes the history to find out whether it can be written.
+    pub(super) fn failure(&self, signals: &Signals, keep_going: bool) -> Option<String> {
         if let Err(error) = self.recorder.flush() {
             return Some(format!("the history cannot be written: {error}"));
         }
@@ -59,8 +91,8 @@ impl Recording {
             .or_else(|| self.node_failure())
     }
 
-    /// Records how the run ended. `over` is the final phase's note. If it is `None`, records that a signal cut the run
-    /// short.
+    /// Records how the run ended. `over` is the final phase's note. If it is `None`, records that a signal or the
+    /// deadline cut the run short.
     pub(super) fn record_end(&self, over: Option<Note>, signals: &Signals) {
         self.assertions.finish();
         self.logs.abort();
@@ -71,7 +103,7 @@ impl Recording {
         match over {
             Some(over) => over.record(&self.recorder, "over"),
             None => Note::CutShort {
-                by: signals.came().unwrap_or_default(),
+                by: signals.came().unwrap_or_else(|| BUDGET_ENDED.to_owned()),
             }
             .record(&self.recorder, "cut-short"),
         };
@@ -122,6 +154,7 @@ impl Run<'_> {
             ),
             recorder,
             live: live.clone(),
+            is_late: AtomicBool::new(false),
             stop,
             violation: judge.violated,
             faults,

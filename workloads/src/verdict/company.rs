@@ -54,11 +54,15 @@ impl Company {
             };
         };
         let mut new = run.findings.iter().filter(|it| it.known.is_none());
-        let has_doubt = |kind| run.doubts().iter().any(|it| it.kind == kind);
+        let has_doubt = |kind| run.has_doubt(kind);
         let prevents_pass = demands.must_pass
-            || [DoubtKind::Unrecovered, DoubtKind::CheckUndecided]
-                .into_iter()
-                .any(has_doubt);
+            || [
+                DoubtKind::Unrecovered,
+                DoubtKind::NeverFailedOver,
+                DoubtKind::CheckUndecided,
+            ]
+            .into_iter()
+            .any(has_doubt);
         match run.grade() {
             Grade::Fail if new.all(|it| self.may_explain(it, demands)) => Review::Confirm,
             // The kernel may have killed the node because the parallel clusters together ran out of memory.

@@ -18,6 +18,8 @@ pub(crate) enum DoubtKind {
     SimulationFailed,
     /// A known bug may hide another bug, and no control run (a run without the known bug's trigger) has ruled that out.
     ControlMissing,
+    /// The run failed, perhaps only because Ordeal gave each node other addresses for its peers.
+    AddressesChanged,
     /// The `exercise` workload made too few comparisons between dumps of the system's state.
     DumpsNotCompared,
     /// A node got a SIGKILL that Ordeal did not send.
@@ -44,6 +46,8 @@ pub(crate) enum DoubtKind {
     /// A situation that the run was meant to test never occurred, such as a failover, a membership change, or a session
     /// that changed nodes.
     SituationMissed,
+    /// No node took over from a lost leader within the time that a failover may take.
+    NeverFailedOver,
     /// Final reads failed, or the replicas were not compared.
     FinalStateUnread,
     /// The checker or a user's rule reached no verdict.
@@ -60,7 +64,7 @@ pub(crate) enum DoubtKind {
     OutOfTime,
     /// The check stopped at a known bug, so the rest of the history was not checked.
     HiddenByKnownBug,
-    /// The reason comes from another version of Ordeal or from a caller of the library, so its real kind is unknown. A
+    /// The reason comes from another version of Ordeal, so its real kind is unknown. A
     /// passing control run never removes such a doubt.
     #[serde(other)]
     Legacy,
@@ -86,6 +90,7 @@ impl DoubtKind {
                 | Self::LeaderUnknown
                 | Self::FaultHadNoEffect
                 | Self::SituationMissed
+                | Self::NeverFailedOver
                 | Self::FinalStateUnread
                 | Self::CheckUndecided
         )

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use super::{Assessment, DoubtKind, Grade};
-use crate::finding::fault_kind;
 
 /// A search passes only if at least one in every `PASSES_OF` runs has passed.
 const PASSES_OF: usize = 3;
@@ -18,7 +17,7 @@ pub(crate) enum Contribution {
     Pass,
     /// The run ended before the system had recovered.
     Unrecovered,
-    /// The run failed while other runs were in progress, but did not fail when repeated on its own.
+    /// The run failed, but not when it was repeated on its own, or with the nodes' real addresses.
     Unconfirmed,
     /// A user-defined rule reached no verdict, so the run may have violated it.
     RuleOpen,
@@ -41,20 +40,17 @@ pub(crate) enum End {
     Broken,
 }
 
-/// What the runs that passed must have included for the search to pass.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Minimum {
-    Load,
-    Faults,
-    Kills,
-}
-
 pub(crate) struct Search<'a> {
     /// Each run, with the families of the faults that took effect in it.
     pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
     /// The result of the search's `crash` stage, if it had one.
     pub(crate) crash_stage: Option<&'a Assessment>,
-    pub(crate) minimum: Minimum,
+    /// Whether it has faults to inject.
+    pub(crate) has_faults: bool,
+    /// Whether some classic scenario has had no conclusive run.
+    pub(crate) lacks_classics: bool,
+    /// Whether the store promises a failover, and had none in a conclusive run.
+    pub(crate) lacks_failover: bool,
     pub(crate) end: End,
 }
 
@@ -71,11 +67,11 @@ pub(crate) enum Conclusion {
     Bypassed(usize),
     CrashStageInconclusive,
     OnlyKnownBugs,
-    OnlyCutShort,
     TooFewPasses,
     NoPassWithFaults,
     MostFaultsUndecided,
-    NeverKilled,
+    ClassicsUntried,
+    NeverFailedOver,
     Passed,
 }
 
@@ -115,29 +111,21 @@ impl Search<'_> {
             Conclusion::Bypassed(run)
         } else if stage_doubts.any(|it| it.kind != DoubtKind::OutOfTime) {
             Conclusion::CrashStageInconclusive
-        } else if finished == 0 {
-            Conclusion::OnlyCutShort
         } else if is_all(Contribution::KnownBug) {
             Conclusion::OnlyKnownBugs
+        } else if self.lacks_classics || finished == 0 {
+            Conclusion::ClassicsUntried
         } else if self.count(Contribution::Pass) * PASSES_OF < finished - self.count(Contribution::KnownBug) {
             Conclusion::TooFewPasses
-        } else if self.minimum >= Minimum::Faults && decided.is_empty() {
+        } else if self.has_faults && decided.is_empty() {
             Conclusion::NoPassWithFaults
         } else if self.undecided_faults().len() > decided.len() {
             Conclusion::MostFaultsUndecided
-        } else if self.minimum == Minimum::Kills && !self.has_killed() {
-            Conclusion::NeverKilled
+        } else if self.lacks_failover {
+            Conclusion::NeverFailedOver
         } else {
             Conclusion::Passed
         }
-    }
-
-    /// Whether a node was killed in a conclusive run. After a known bug, the search may avoid kills on purpose.
-    fn has_killed(&self) -> bool {
-        let faults = self.faults(|it| matches!(it, Contribution::Pass | Contribution::KnownBug));
-        faults
-            .iter()
-            .any(|it| matches!(fault_kind(it), "kill" | "power-failure" | "torn-write"))
     }
 
     pub(crate) fn count(&self, wanted: Contribution) -> usize {

@@ -117,7 +117,9 @@ fn crash_stage_may_run_out_of_time_but_have_no_other_doubt() {
         let search = Search {
             runs: vec![(Contribution::Pass, ["kill"].into())],
             crash_stage: Some(&stage),
-            minimum: search::Minimum::Kills,
+            has_faults: true,
+            lacks_classics: false,
+            lacks_failover: false,
             end: End::Finished,
         };
         let expected = match (stage.grade(), stage.doubts().first().map(|it| it.kind)) {
@@ -134,7 +136,9 @@ fn search_does_not_pass_if_one_run_saw_a_bypass() {
     let mut search = Search {
         runs: vec![(Contribution::Pass, ["kill", "partition"].into()); 9],
         crash_stage: None,
-        minimum: search::Minimum::Kills,
+        has_faults: true,
+        lacks_classics: false,
+        lacks_failover: false,
         end: End::Finished,
     };
     assert_eq!(search.conclude().grade(), Grade::Pass);
@@ -143,4 +147,22 @@ fn search_does_not_pass_if_one_run_saw_a_bypass() {
     assert_eq!(search.conclude().grade(), Grade::Inconclusive);
     search.runs.push((Contribution::NewBug, ["kill"].into()));
     assert_eq!(search.conclude().grade(), Grade::Fail);
+}
+
+#[test]
+fn search_with_a_known_gap_does_not_pass() {
+    let conclude = |lacks_classics, lacks_failover| {
+        let search = Search {
+            runs: vec![(Contribution::Pass, ["kill", "partition"].into()); 9],
+            crash_stage: None,
+            has_faults: true,
+            lacks_classics,
+            lacks_failover,
+            end: End::Finished,
+        };
+        search.conclude()
+    };
+    assert_eq!(conclude(false, false), Conclusion::Passed);
+    assert_eq!(conclude(true, false), Conclusion::ClassicsUntried);
+    assert_eq!(conclude(false, true), Conclusion::NeverFailedOver);
 }

@@ -108,11 +108,6 @@ impl Workload {
         }
     }
 
-    /// Whether a write that definitely failed may be sent again, even though its key is used only once.
-    pub(crate) fn resends_failed_writes(&self) -> bool {
-        matches!(self.name, "create" | "write-once" | "long-fork")
-    }
-
     /// Whether `request` can also be probed on a key that the load does not know.
     pub(crate) fn allows_new_key(&self, request: &Invocation) -> bool {
         match self.name {

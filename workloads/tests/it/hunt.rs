@@ -184,7 +184,7 @@ fn signal_postpones_a_confirmation_until_the_hunt_resumes() {
 }
 
 #[test]
-fn budget_cuts_a_run_short_without_a_recovery_finding() {
+fn end_of_the_budget_hides_no_stall() {
     let dir = folder();
     let system = after_script(
         dir.path(),
@@ -192,13 +192,10 @@ fn budget_cuts_a_run_short_without_a_recovery_finding() {
     );
     let text = exits(
         dir.path(),
-        &format!("hunt --system {system} {GENTLY} --budget 8s"),
-        2,
+        &format!("hunt --system {system} {GENTLY} --budget 8s --recovery 1s..20s --no-reduce"),
+        1,
     );
-    assert!(
-        text.contains("UNKNOWN") && !text.contains("no-recovery"),
-        "{text}"
-    );
+    assert!(text.contains("no-recovery"), "{text}");
     all_gone(dir.path());
 }
 

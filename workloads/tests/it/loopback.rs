@@ -315,18 +315,18 @@ const HASHED: &str = concat!(
 );
 
 #[test]
-fn nodes_get_different_addresses_only_for_link_faults_and_a_finding_says_so() {
+fn nodes_get_different_addresses_only_for_link_faults_and_a_control_rules_them_out() {
     let dir = folder();
     let dir = dir.path();
     expect(dir, &format!("{HASHED} --nemesis none --ops 100"), 0);
     assert!(!read(dir, "history.jsonl").contains("different-addresses"));
     let out = expect(
         dir,
-        &format!("{HASHED} --nemesis partition-one --time-limit 60s"),
-        1,
+        &format!("{HASHED} --nemesis partition-one --time-limit 10s"),
+        2,
     );
     assert!(out.contains("{advertise}"), "{out}");
-    assert!(results(dir)["findings"].to_string().contains("{advertise}"));
+    assert!(results(dir)["reasons"].to_string().contains("addresses-changed"));
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod deployment;
 mod docs;
 mod drivers;
 mod endpoints;
+mod evidence;
 mod exercise;
 mod faults;
 mod findings;

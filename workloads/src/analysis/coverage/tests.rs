@@ -75,11 +75,34 @@ fn a_system_without_a_leader_gets_no_sentence_about_one() {
     );
     let mentions_leader = |run: &mut Run| {
         let coverage = Coverage::of(&run.history());
-        [coverage.summary().concat(), coverage.doubt().expect("too short")]
-            .map(|text| text.contains("leader"))
+        [
+            coverage.summary().concat(),
+            coverage.doubt(&Plan::default()).expect("too short").message,
+        ]
+        .map(|text| text.contains("leader"))
     };
     assert_eq!(mentions_leader(&mut run), [false; 2]);
     assert_eq!(mentions_leader(run.role(0, "n1", "leader", 1)), [true; 2]);
+}
+
+#[test]
+fn store_that_never_fails_over_is_in_doubt_only_if_it_promises_to() {
+    let mut run = Run::new("kv", 3);
+    run.note(
+        9900,
+        json!({"event": "isolation", "aimed": true, "lasted_ms": 9000, "failover_ms": null, "limit_ms": 9000}),
+    );
+    let doubt = |fails_over| {
+        let plan = Plan {
+            fails_over,
+            ..Plan::default()
+        };
+        Coverage::of(&run.clone().history())
+            .doubt(&plan)
+            .map(|it| it.kind)
+    };
+    assert_eq!(doubt(true), Some(DoubtKind::NeverFailedOver));
+    assert_eq!(doubt(false), None);
 }
 
 #[test]
@@ -126,10 +149,13 @@ fn shard_fails_over_only_when_a_new_leader_appears() {
         .role(300, "n2", "silent", 1)
         .role(400, "n2", "leader", 1);
     assert_eq!(times(run.role(9000, "n4", "leader", 2), "failover"), 0);
-    assert!(Coverage::of(&run.history()).doubt().is_some());
+    assert!(Coverage::of(&run.history()).doubt(&Plan::default()).is_some());
     assert_eq!(times(run.clone().role(1500, "n3", "leader", 2), "failover"), 1);
     let coverage = Coverage::of(&run.role(600, "n3", "leader", 2).history());
-    assert_eq!((coverage.failover_ms, coverage.doubt()), (Some(500), None));
+    assert_eq!(
+        (coverage.failover_ms, coverage.doubt(&Plan::default())),
+        (Some(500), None)
+    );
     assert_eq!(times(run.role(700, "n3", "follower", 2), "failover"), 0);
 }
 

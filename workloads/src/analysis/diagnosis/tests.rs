@@ -15,7 +15,13 @@ impl Run {
         let history = self.history();
         let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
         let conduct = Conduct::of(&history);
-        let (incidents, _) = incidents(&history, &conduct, &Coverage::of(&history), |_| None);
+        let (incidents, _) = incidents(
+            &history,
+            &conduct,
+            &Coverage::of(&history),
+            crate::analysis::Baseline::Control(Some(&crate::finding::Contrast::Skipped)),
+            |_| None,
+        );
         let mut findings: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
         findings.extend(more.map(|kind| Finding {
             kind: kind.to_owned(),
@@ -159,7 +165,7 @@ fn failed_start_follows_the_fault_that_stopped_its_node() {
     let nearest_faults = |run: &mut Run| {
         let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
         let (conduct, coverage) = (Conduct::of(&history), Coverage::of(&history));
-        let (incidents, _) = incidents(&history, &conduct, &coverage, |_| None);
+        let (incidents, _) = incidents(&history, &conduct, &coverage, crate::analysis::Baseline::SameRequest, |_| None);
         let checked = crate::analysis::findings::CheckedRun {
             history: &history,
             analysis: None,

@@ -1,10 +1,9 @@
 //! Decides whether a system has recovered from its faults.
 //!
 //! The runner's audits ask the store, and record the answer as an [`Audit`]. `outage.rs` describes what failed them.
-//! `stall.rs` and `stored.rs` cover the runs that have no audit.
+//! A failed audit is a finding only if a [`Baseline`] shows that the request can work.
 
 mod outage;
-mod stall;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -15,7 +14,6 @@ use std::ops::Range;
 use checker::history::{History, Nanos, Outcome};
 
 use self::outage::{Extent, Outage};
-use self::stall::Healed;
 use super::audit::{Audit, error_kind};
 use super::coverage::Coverage;
 use super::events::{Entry, Note};
@@ -23,7 +21,7 @@ use super::faults::FaultRecord;
 use super::incident::Incident;
 use super::numbers::seconds;
 use super::summary::Conduct;
-use crate::finding::IncidentKind;
+use crate::finding::{Contrast, IncidentKind};
 use crate::system::is_rejection;
 use crate::verdict::{Doubt, DoubtKind};
 
@@ -34,11 +32,25 @@ pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-
 /// Fewer failures in a row than this may be chance.
 pub(crate) const FEWEST_FAILURES: u32 = 3;
 
+/// The field of a history's header that says whether Ordeal can start the cluster again, for a control. Histories of
+/// 0.6.0 and older lack it.
+pub(crate) const HAS_CONTROLS: &str = "controls";
+
+/// What shows that a request which stalled can work.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Baseline<'a> {
+    /// A control without faults, unless that has not run.
+    Control(Option<&'a Contrast>),
+    /// No control is possible, so the very same request must have worked earlier in the run.
+    SameRequest,
+}
+
 /// The failures to recover, and the reason if the run leaves open whether the system has recovered.
 pub(super) fn check(
     history: &History,
     conduct: &Conduct,
     coverage: &Coverage,
+    baseline: Baseline<'_>,
 ) -> (Vec<Incident>, Option<Doubt>) {
     let excuse = excuse(conduct, coverage);
     let (mut incidents, mut why) = match unresponsive(history) {
@@ -52,7 +64,11 @@ pub(super) fn check(
                 )),
             )
         }
-        None => failed_audits(history, conduct),
+        // A store that may stay stalled gets no control.
+        None if excuse.is_some() => {
+            failed_audits(history, conduct, Baseline::Control(Some(&Contrast::Skipped)))
+        }
+        None => failed_audits(history, conduct, baseline),
     };
     if let Some(excuse) = excuse
         && !incidents.is_empty()
@@ -62,24 +78,6 @@ pub(super) fn check(
             incidents[0].finding.sentence
         ));
         incidents.clear();
-    }
-    if let Some(run) =
-        Healed::of(history, conduct, coverage).filter(|_| incidents.is_empty() && why.is_none())
-    {
-        let is_audited = audits(history).any(|(_, it)| it.is_last);
-        let unaudited = (!is_audited).then_some(&run);
-        // If a signal stopped the run, the system did not get its full time to recover, so no stall is reported.
-        let is_stopped = notes(history).any(|(_, note)| matches!(note, Note::CutShort { .. }));
-        if excuse.is_none() && !is_stopped {
-            let silent = || run.stalled_nodes(final_reads_start(history, conduct), is_audited);
-            incidents.extend(unaudited.and_then(Healed::stalled_cluster).or_else(silent));
-        }
-        why = unaudited.filter(|_| incidents.is_empty()).and_then(|run| {
-            (run.doubt(excuse))
-                .or_else(|| run.unrecovered(excuse, is_stopped))
-                .or_else(|| run.stalled_shard(true))
-                .or_else(|| run.stalled_shard(false))
-        });
     }
     for incident in &mut incidents {
         incident
@@ -91,6 +89,18 @@ pub(super) fn check(
     }
     let kind = excuse.map_or(DoubtKind::Unrecovered, |_| DoubtKind::UnrecoveredWithExcuse);
     (incidents, why.map(|why| kind.because(why)))
+}
+
+/// Whether a control would decide if a failed audit is a finding.
+pub(crate) fn needs_control(history: &History, conduct: &Conduct, coverage: &Coverage) -> bool {
+    let is_open = |outages: Vec<Outage<'_>>| outages.iter().any(|it| it.why_not_stalled().is_none());
+    excuse(conduct, coverage).is_none() && with_outages(history, conduct, is_open)
+}
+
+/// The errors that failed the last audit of a control. `None` if it ended without that audit.
+pub(crate) fn audit_errors(history: &History) -> Option<Vec<String>> {
+    let (_, audit) = audits(history).find(|(_, it)| it.is_last)?;
+    Some(audit.failures.into_iter().map(|it| it.error).collect())
 }
 
 /// Why the system is allowed to stay stalled.
@@ -126,7 +136,11 @@ fn with_outages<T>(history: &History, conduct: &Conduct, examine: impl FnOnce(Ve
 }
 
 /// One finding for each stuck function and kind of error, and the first failure that may be no bug.
-fn failed_audits(history: &History, conduct: &Conduct) -> (Vec<Incident>, Option<String>) {
+fn failed_audits(
+    history: &History,
+    conduct: &Conduct,
+    baseline: Baseline<'_>,
+) -> (Vec<Incident>, Option<String>) {
     with_outages(history, conduct, |outages| {
         let (mut incidents, mut doubt) = (Vec::new(), None);
         let (mut seen, mut down) = (BTreeSet::new(), BTreeSet::new());
@@ -135,7 +149,10 @@ fn failed_audits(history: &History, conduct: &Conduct) -> (Vec<Incident>, Option
             if down.contains(&failure.node) || !seen.insert((&failure.function, error_kind(&failure.error))) {
                 continue;
             }
-            if let Some(advice) = outage.innocent_explanation() {
+            if let Some(advice) = outage
+                .why_not_stalled()
+                .or_else(|| outage.why_not_a_bug(baseline))
+            {
                 doubt.get_or_insert(format!("{}. {advice}", outage.observation()));
             } else {
                 incidents.push(outage.incident());

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
-use super::{FEWEST_FAILURES, audits, first_fault, starved_ms};
+use super::{Baseline, FEWEST_FAILURES, first_fault, starved_ms};
 use crate::analysis::audit::{Audit, Failure, Reply, error_kind};
 use crate::analysis::incident::{Incident, is_write, node_of};
 use crate::analysis::numbers::seconds;
 use crate::analysis::operations::has_result;
 use crate::analysis::summary::Conduct;
-use crate::finding::{Finding, IncidentKind, Signature};
-use crate::system::{is_rejection, reply_status};
+use crate::finding::{Contrast, Finding, IncidentKind, Signature};
 
 /// How much of the failing nodes is stuck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,115 +127,71 @@ impl<'a> Outage<'a> {
         )
     }
 
-    /// Why a correct store could have failed like this, and what to do about it.
-    pub(super) fn innocent_explanation(&self) -> Option<String> {
-        let Failure {
-            function,
-            reply,
-            error,
-            writes,
-            ..
-        } = self.failure;
-        let (status, starved_ms) = (
-            reply_status(error).map(|it| it.0),
-            starved_ms(self.history, self.span.0..self.span.1),
-        );
-        let grows = matches!(
-            function.as_str(),
-            "append" | "add" | "enqueue" | "publish" | "send"
-        );
-        let advice = match reply {
-            Reply::Refused => {
-                "If the store may refuse it for good, as when a product is sold out, give that response the \
-                 outcome `mismatch`"
-            }
-            Reply::Empty => "Check whether the node has stopped delivering new data",
-            _ if matches!(status, Some(429 | 507)) || error.to_lowercase().contains("quota") => {
-                "If the load has used up a quota, raise the quota, or lower --rate or --time-limit"
-            }
-            Reply::Failed
-                if grows
-                    && self.extent == Extent::Keys
-                    && is_rejection(error)
-                    && matches!(status, None | Some(400)) =>
-            {
-                "If the value has grown too large, lower --ops-per-key"
-            }
-            _ if matches!(status, None | Some(400 | 403 | 413 | 414 | 422))
-                && self.rejects_only_new_keys() =>
-            {
-                "If the store has a limited number of keys, raise --ops-per-key, so that the load needs fewer"
-            }
-            _ if !writes && self.extent == Extent::Keys && status == Some(404) => {
-                "If that means that the key is absent, add a rule with `missing = true`"
-            }
-            // Blame the machine unless the audit's time without starvation reaches both the audit's time limit and the
-            // starved time. An audit may last several times its limit, so short breaks between periods of starvation
-            // could add up to the limit without ever letting the store recover.
-            _ if self.audit.lasted_ms.saturating_sub(starved_ms) < self.audit.limit_ms.max(starved_ms) => {
-                return Some(format!(
+    /// Why the request cannot be said to have failed for the whole recovery limit, and what to do about it.
+    pub(super) fn why_not_stalled(&self) -> Option<String> {
+        let starved_ms = starved_ms(self.history, self.span.0..self.span.1);
+        // An audit may last several times its limit, so short breaks between periods of starvation could add up to the
+        // limit without ever letting the store recover.
+        let is_starved =
+            self.audit.lasted_ms.saturating_sub(starved_ms) < self.audit.limit_ms.max(starved_ms);
+        match self.failure.reply {
+            Reply::Refused => Some(
+                "If the store may refuse it for good, as when a product is sold out, give that response the outcome \
+                 `mismatch`"
+                    .to_owned(),
+            ),
+            Reply::Empty => Some("Check whether the node has stopped delivering new data".to_owned()),
+            _ => is_starved.then(|| {
+                format!(
                     "This machine was overloaded for {} of that time, so repeat the run on an idle one",
                     seconds(starved_ms)
-                ));
-            }
-            _ => {
-                let calm_until = first_fault(self.conduct).min(self.span.0);
-                return self.overload(calm_until).or_else(|| self.overload(self.span.0));
-            }
-        };
-        Some(advice.to_owned())
+                )
+            }),
+        }
     }
 
-    /// Whether the failing function works on some keys, and its error is a rejection that occurs only for keys on which
-    /// the function has never succeeded. That suggests a limit on the number of keys.
-    fn rejects_only_new_keys(&self) -> bool {
-        let Failure {
-            function,
-            reply,
-            error,
-            ..
-        } = self.failure;
-        let (kind, alike) = (error_kind(error), || {
-            self.history.operations().filter(|it| it.f() == function)
+    /// Why `baseline` does not show that the request can work, and what to do about it.
+    pub(super) fn why_not_a_bug(&self, baseline: Baseline<'_>) -> Option<String> {
+        match baseline {
+            Baseline::Control(Some(Contrast::Skipped)) => None,
+            Baseline::Control(Some(Contrast::Finished { folder, failures })) => {
+                let kind = error_kind(&self.failure.error);
+                failures.iter().any(|it| error_kind(it) == kind).then(|| {
+                    format!(
+                        "It also fails in a control run without faults ({}), so the store has a limit, is overloaded, \
+                         or has a bug that needs no fault. Raise the limit, or lower --rate, --ops-per-key or \
+                         --time-limit",
+                        folder.display()
+                    )
+                })
+            }
+            Baseline::Control(Some(Contrast::Inconclusive { reason })) => Some(format!(
+                "The store may have a limit, and the control run without faults could not tell: {reason}"
+            )),
+            Baseline::Control(None) => Some(
+                "The store may have a limit, and no control run without faults has finished. Repeat the run".to_owned(),
+            ),
+            Baseline::SameRequest => (!self.has_worked_exactly()).then(|| {
+                "The store may have a limit: this very request never worked, and Ordeal cannot start this cluster \
+                 again for a control. Test it in the lab or with --cluster compose"
+                    .to_owned()
+            }),
+        }
+    }
+
+    /// Whether the audit failed with a request whose function, key and input had succeeded before.
+    fn has_worked_exactly(&self) -> bool {
+        let kind = error_kind(&self.failure.error);
+        let alike = || (self.history.operations()).filter(|it| it.f() == self.failure.function);
+        let failed = alike().filter(|it| {
+            (self.span.0..self.span.1).contains(&it.invoked_at())
+                && it.error().is_some_and(|it| error_kind(it) == kind)
         });
-        let served = BTreeSet::from_iter(
-            alike()
-                .filter(|it| it.outcome() == Outcome::Ok)
-                .map(Operation::key),
-        );
-        let mut rejected = alike().filter(|it| it.error().is_some_and(|it| error_kind(it) == kind));
-        let is_rejected = reply_status(error).is_some() || *reply == Reply::Failed && is_rejection(error);
-        is_rejected && self.extent == Extent::Keys && rejected.all(|it| !served.contains(&it.key()))
-    }
-
-    /// Advice about the rate, if the store may still have been working on requests that their clients had given up on.
-    /// Its pace is taken from the writes that it acknowledged before `until`.
-    fn overload(&self, until: Nanos) -> Option<String> {
-        let latency_ns = |it: Operation<'_>| end_of(it).0 - it.invoked_at().0;
-        let served = (self.history.operations())
-            .filter(|it| it.outcome() == Outcome::Ok && is_write(*it) && end_of(*it) < until);
-        let mut latencies = Vec::from_iter(served.map(latency_ns));
-        latencies.sort_unstable();
-        let slowest_ns = *latencies.last()?;
-        // The median latency and the time between two acknowledgements are both upper bounds on the cost of a write.
-        let cost_ns = latencies[latencies.len() / 2].min(until.0 / latencies.len() as u64);
-        let has_timed_out = |it: &Operation<'_>| {
-            !has_result(*it) && (latency_ns(*it) > slowest_ns || it.error() == Some("timeout"))
-        };
-        let passed = audits(self.history)
-            .map(|(at, _)| at)
-            .filter(|at| *at < self.span.1)
-            .last();
-        let later = (self.history.operations())
-            .filter(|it| (passed.unwrap_or_default()..self.span.1).contains(&it.invoked_at()));
-        let abandoned = later.filter(has_timed_out).count() as u64;
-        let backlog_ms = abandoned * cost_ns / 1_000_000;
-        (self.failed.last().is_some_and(has_timed_out) && backlog_ms > self.audit.lasted_ms).then(|| {
-            format!(
-                "The store may only be overloaded: {abandoned} requests timed out, and at its earlier pace it needs {} \
-                 for them. Lower --rate or --concurrency",
-                seconds(backlog_ms)
-            )
+        let failed = BTreeSet::from_iter(failed.map(|it| (it.key(), it.input())));
+        alike().any(|it| {
+            it.outcome() == Outcome::Ok
+                && end_of(it) < self.span.0
+                && failed.contains(&(it.key(), it.input()))
         })
     }
 

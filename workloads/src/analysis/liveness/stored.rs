@@ -1,46 +1,31 @@
-//! Keeps the recovery verdicts of runs that release 0.4.0 stored.
+//! Keeps the recovery verdicts of runs that 0.6.0 or an older release stored.
 //!
-//! That release inferred recovery from the statistics of the load. Its histories have no audit, so its findings and
-//! doubts are taken from `results.json`.
+//! Those runs have no control, and the oldest have no audit, so their `results.json` says which stalls are findings.
 
-use std::path::Path;
-
-use checker::history::{History, Nanos};
+use checker::history::Nanos;
 
 use crate::analysis::incident::Incident;
 use crate::finding::{Finding, IncidentKind};
 use crate::record::results::Results;
 use crate::verdict::{Doubt, DoubtKind};
 
-/// Replaces what the history shows about recovery with the results in `dir`, if 0.4.0 made this run.
+/// Limits the stalls among `incidents` to those that `stored` has, and takes its doubt.
 pub(crate) fn keep_stored_recovery(
-    dir: &Path,
-    history: &History,
+    stored: &Results,
     incidents: &mut Vec<Incident>,
     doubt: &mut Option<Doubt>,
 ) {
-    let header = history.header();
-    let mut versions = header
-        .other
-        .get("versions")
-        .and_then(serde_json::Value::as_array)
-        .into_iter()
-        .flatten();
-    if !versions.any(|it| it[0] == "ordeal" && it[1] == "0.4.0")
-        || header.model.as_deref() == Some(crate::exercise::EXERCISE)
-    {
-        return;
-    }
-    let Some(stored) = <Results>::read(dir)
-        .ok()
-        .filter(|it| it.started == header.started)
-    else {
-        return;
+    let (name, mut stalls) = (IncidentKind::NoRecovery.name(), stored.findings());
+    stalls.retain(|it| it.signature.is_stall());
+    let is_stored = |it: &Incident| {
+        let symptom = it.occurrence().signature.symptom();
+        stalls.iter().any(|it| it.signature.symptom() == symptom)
     };
-    let name = IncidentKind::NoRecovery.name();
-    incidents.retain(|it| it.finding.kind != name);
+    incidents.retain(|it| it.finding.kind != name || is_stored(it));
     let anomaly = stored.anomalies.iter().find(|it| it.kind == name);
-    if let Some((anomaly, finding)) = anomaly.zip(stored.findings.iter().find(|it| it.signature.is_stall())) {
+    if let Some((anomaly, finding)) = anomaly.zip(stalls.first())
+        && !incidents.iter().any(|it| it.finding.kind == name)
+    {
         let times = finding
             .circumstances
             .between_s
@@ -56,6 +41,10 @@ pub(crate) fn keep_stored_recovery(
         incident.identity = Some(Finding::from(finding.signature.symptom()));
         incidents.push(incident);
     }
-    *doubt = (stored.reasons.into_iter().flatten())
-        .find(|it| matches!(it.kind, DoubtKind::Unrecovered | DoubtKind::UnrecoveredWithExcuse));
+    // The oldest results have only the messages of their doubts.
+    let untyped = (stored.doubts.iter())
+        .filter(|it| stored.reasons.is_none() && it.contains("with every fault healed"));
+    *doubt = (stored.reasons.iter().flatten().cloned())
+        .find(|it| matches!(it.kind, DoubtKind::Unrecovered | DoubtKind::UnrecoveredWithExcuse))
+        .or_else(|| untyped.map(|it| DoubtKind::Unrecovered.because(it)).next());
 }

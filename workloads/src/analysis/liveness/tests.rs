@@ -1,4 +1,4 @@
-//! Verdicts on made-up histories, with and without audits.
+//! Verdicts on made-up histories.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,6 @@ const SERVED: [Did; 4] = [
     (1, "n1", "get", None),
     (1, "n2", "get", None),
 ];
-const NO_RECOVERY: &str = "No recovery after the faults were healed";
 
 /// A run with a fault from second 2 to 3 and a recovery limit of 60 s.
 fn history_of(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> History {
@@ -48,7 +47,7 @@ fn history_of(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> Hist
 /// or else "".
 fn check(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> String {
     let history = history_of(fault, notes, operations);
-    match super::check(&history, &Conduct::of(&history), &Coverage::of(&history)) {
+    match verdict(&history) {
         (incidents, _) if !incidents.is_empty() => {
             assert!(incidents[0].facts.is_sorted_by_key(|(at, _)| *at));
             incidents[0].headline.clone()
@@ -71,137 +70,12 @@ fn after_kill(notes: &[(u64, Value)], later: &[Did]) -> String {
 }
 
 #[test]
-fn writes_that_fail_until_the_limit_are_a_finding_however_they_fail() {
-    for error in ["503 down", "timeout", "sent to another node: 307"] {
-        assert_eq!(after_kill(&[], &[(70, "n1", "set", Some(error))]), NO_RECOVERY);
-    }
-    let (slipped, failed) = ((20, "n2", "set", None), |at| (at, "n1", "set", Some("timeout")));
-    assert_eq!(after_kill(&[], &[slipped, failed(85)]), NO_RECOVERY);
-    assert_eq!(after_kill(&[], &[slipped, failed(70)]), "doubt");
-    assert_eq!(after_kill(&[], &[failed(5)]), "", "it had no time");
-    assert_eq!(after_kill(&[], &[failed(70), (71, "n2", "set", None)]), "");
-    assert_eq!(
-        after_kill(&[], &[(70, "n1", "cas", Some("404"))]),
-        "",
-        "no cas ever worked"
-    );
-    assert_eq!(
-        check(&json!({"fault": "kill", "target": "all"}), &[], &[failed(70)]),
-        "",
-        "it never served"
-    );
-}
-
-#[test]
-fn a_stall_is_excused_by_a_failed_disk_the_system_file_or_an_overloaded_machine() {
-    let late = [(70, "n1", "set", Some("timeout"))];
-    let full = json!({"fault": "disk", "target": "all", "disk": {"kind": "full"}});
-    assert_eq!(check(&full, &[], &[&SERVED[..], &late].concat()), "doubt");
-    let mut unpromised = measured();
-    unpromised["no_recovery_promised"] = true.into();
-    assert_eq!(after_kill(&[(4, unpromised)], &late), "doubt");
-    let starved = |at| [(at, json!({"event": "starved", "lasted_ms": 20_000}))];
-    assert_eq!(after_kill(&starved(40), &late), "doubt");
-    assert_eq!(after_kill(&starved(2), &late), NO_RECOVERY);
-}
-
-#[test]
 fn failed_liveness_probe_is_excused_by_an_overload_at_the_same_time() {
     let probe = json!({"event": "unresponsive", "node": "n1", "lasted_ms": 10_000, "why": "timeout"});
     let starved = json!({"event": "starved", "lasted_ms": 2_000});
     let starved_at = |at| after_kill(&[(at, starved.clone()), (40, probe.clone())], &[]);
     assert_eq!(starved_at(35), "doubt");
     assert_eq!(starved_at(20), "n1 runs, but has stopped working");
-}
-
-/// Checks a run in which, after a kill, `f` fails at `node` every 20 s until second `until`, while all other
-/// requests succeed.
-fn with_failing(node: &str, f: &str, error: &'static str, until: u64, notes: &[(u64, Value)]) -> String {
-    let all = (4..=until)
-        .step_by(20)
-        .flat_map(|at| SERVED.map(|(_, node, f, _)| (at, node, f)));
-    let later = all.map(|it| {
-        (
-            it.0,
-            it.1,
-            it.2,
-            (it.1.starts_with(node) && it.2 == f).then_some(error),
-        )
-    });
-    let over = (until + 1, json!({"event": "load-over", "cut_short": null}));
-    let final_reads = ["n1", "n2"].map(|node| (until + 2, node, "scan", None));
-    after_kill(
-        &[notes, &[over]].concat(),
-        &Vec::from_iter(later.chain(final_reads)),
-    )
-}
-
-#[test]
-fn shorter_failure_is_a_doubt_only_if_the_runner_waited_for_it() {
-    assert_eq!(with_failing("n2", "set", "503", 44, &[]), "");
-    let note = json!({"event": "unrecovered", "node": "n2", "function": "set", "lasted_ms": 41_000});
-    assert_eq!(with_failing("n2", "set", "503", 44, &[(44, note)]), "doubt");
-}
-
-#[test]
-fn node_that_refuses_as_its_successor_once_did_is_no_finding() {
-    let kill = json!({"fault": "kill", "target": "all"});
-    let over = [
-        (70, json!({"event": "load-over", "cut_short": null})),
-        (70, audit(0, &[])),
-    ];
-    let deposed = |first, later| {
-        let mut all: Vec<Did> = vec![(1, "n1", "set", None), (1, "n1", "get", None)];
-        all.extend(["get", "set"].map(|f| (1, "n2", f, Some(first))));
-        for at in [4, 30, 69, 71] {
-            all.extend(["get", "set"].map(|f| (at, "n2", f, None)));
-            all.extend(["get", "set"].map(|f| (at, "n1", f, Some(later))));
-        }
-        check(&kill, &over, &all)
-    };
-    assert_eq!(deposed("503 n2 is a standby", "503 n1 is a standby"), "");
-    assert_eq!(
-        deposed("503 n2 is a standby", "503 the log is corrupt"),
-        "No recovery of n1 after the faults were healed"
-    );
-}
-
-#[test]
-fn a_stuck_shard_is_no_pass() {
-    let redirect = Some("sent to another node: 307");
-    for (f, error, owners, until, expected) in [
-        ("set", Some("503 read-only"), ["n1", "n2"], 30, "doubt"),
-        ("get", redirect, ["n1", "n2"], 30, "doubt"),
-        ("set", redirect, ["n1", "n2"], 25, ""),
-        ("set", redirect, ["n1", "n1"], 30, ""),
-    ] {
-        let mut all: Vec<Did> = vec![(1, "n1", "set", redirect)];
-        all.extend((0..20).map(|turn| (1, owners[turn % 2], "set", None)));
-        for at in 4..30 {
-            all.extend([(at, "n1", f, None), (at, "n2", f, error.filter(|_| at < until))]);
-        }
-        assert_eq!(after_kill(&[], &all), expected, "{f} {owners:?} {until}");
-    }
-}
-
-#[test]
-fn a_node_that_serves_no_final_read_is_a_finding() {
-    let over = [(10, json!({"event": "load-over", "cut_short": null}))];
-    let (healthy, down) = ((11, "n1", "get", None), (70, "n2", "get", Some("timeout")));
-    assert_eq!(
-        after_kill(&over, &[healthy, down]),
-        "No recovery of n2 after the faults were healed"
-    );
-    assert_eq!(after_kill(&over, &[down]), NO_RECOVERY);
-    let redirect = (70, "n2", "get", Some("sent to another node: 307"));
-    assert_eq!(after_kill(&over, &[healthy, redirect]), "");
-    assert_eq!(after_kill(&over, &[redirect]), NO_RECOVERY, "there is no leader");
-    let one_bad_key = [
-        healthy,
-        (11, "n2", "get", None),
-        (80, "n2", "get", Some("no rule matches: 404")),
-    ];
-    assert_eq!(after_kill(&over, &one_bad_key), "");
 }
 
 fn audit(lasted_s: u64, failures: &[Value]) -> Value {
@@ -214,26 +88,82 @@ fn failed_audit(reply: &str, error: &str) -> (u64, Value) {
     (75, audit(65, &[failure]))
 }
 
+fn verdict_by(history: &History, baseline: Baseline<'_>) -> (Vec<Incident>, Option<Doubt>) {
+    super::check(history, &Conduct::of(history), &Coverage::of(history), baseline)
+}
+
+fn control(errors: &[&str]) -> Contrast {
+    Contrast::Finished {
+        folder: "control/1".into(),
+        failures: errors.iter().map(ToString::to_string).collect(),
+    }
+}
+
+/// The verdict after a control that has passed its audit.
 fn verdict(history: &History) -> (Vec<Incident>, Option<Doubt>) {
-    super::check(history, &Conduct::of(history), &Coverage::of(history))
+    verdict_by(history, Baseline::Control(Some(&control(&[]))))
 }
 
 #[test]
-fn rejection_is_a_doubt_only_if_its_key_never_worked() {
-    for error in ["400 key out of range", "no such register"] {
-        let verdict = |key: &str| {
-            let failure = json!({"function": "set", "writes": true, "key": key, "node": "n2", "nodes": ["n2"], "is_served": false, "reply": "failed", "error": error});
-            let rejected = if key == "new" { "set new" } else { "set" };
-            let later = [
-                (11, "n2", rejected, Some(error)),
-                (12, "n2", "set other", None),
-                (74, "n2", rejected, Some(error)),
-            ];
-            after_kill(&[(75, audit(65, &[failure]))], &later)
+fn control_decides_whether_a_stall_is_a_finding_whatever_its_error() {
+    for error in [
+        "429 slow down",
+        "507 quota 17 exceeded",
+        "400 value too large",
+        "503 down",
+        "timeout",
+    ] {
+        let kill = json!({"fault": "kill", "target": "all"});
+        let history = history_of(&kill, &[failed_audit("failed", error)], &SERVED);
+        assert!(needs_control(
+            &history,
+            &Conduct::of(&history),
+            &Coverage::of(&history)
+        ));
+        let is_finding = |control: Option<&Contrast>| {
+            let (incidents, doubt) = verdict_by(&history, Baseline::Control(control));
+            assert_eq!(incidents.is_empty(), doubt.is_some(), "{error}");
+            doubt.is_none()
         };
-        assert_eq!(verdict("new"), "doubt", "{error}");
-        assert!(verdict("n2").starts_with("No recovery of set"), "{error}");
+        let inconclusive = Contrast::Inconclusive {
+            reason: "it did not start".to_owned(),
+        };
+        assert!(is_finding(Some(&control(&[]))), "{error}");
+        assert!(
+            !is_finding(Some(&control(&[&error.replace("17", "21")]))),
+            "{error}"
+        );
+        assert!(!is_finding(Some(&inconclusive)) && !is_finding(None), "{error}");
     }
+}
+
+#[test]
+fn without_a_control_the_very_same_request_must_have_worked() {
+    let is_finding = |request| {
+        let later = [
+            (11, "n2", request, Some("400 no")),
+            (74, "n2", request, Some("400 no")),
+        ];
+        let history = history_of(
+            &json!({"fault": "kill", "target": "all"}),
+            &[failed_audit("failed", "400 no")],
+            &[&SERVED[..], &later].concat(),
+        );
+        !verdict_by(&history, Baseline::SameRequest).0.is_empty()
+    };
+    assert!(is_finding("set"));
+    assert!(!is_finding("set new"));
+}
+
+#[test]
+fn store_may_stay_stalled_after_a_disk_fault_or_if_its_file_says_so() {
+    let failed = failed_audit("failed", "503");
+    assert!(after_kill(std::slice::from_ref(&failed), &[]).starts_with("No recovery"));
+    let full = json!({"fault": "disk", "target": "all", "disk": {"kind": "full"}});
+    assert_eq!(check(&full, std::slice::from_ref(&failed), &SERVED), "doubt");
+    let mut unpromised = measured();
+    unpromised["no_recovery_promised"] = true.into();
+    assert_eq!(after_kill(&[(4, unpromised), failed], &[]), "doubt");
 }
 
 #[test]
@@ -271,18 +201,12 @@ fn failed_audit_names_the_function_the_node_and_the_error() {
 fn passed_audit_outweighs_writes_that_failed_under_load() {
     let later = [(70, "n1", "set", Some("409 sold out")), (72, "n1", "get", None)];
     let over = (71, json!({"event": "load-over", "cut_short": null}));
-    assert_eq!(after_kill(std::slice::from_ref(&over), &later), NO_RECOVERY);
     assert_eq!(after_kill(&[over, (71, audit(0, &[]))], &later), "");
 }
 
 #[test]
 fn failed_audit_is_a_doubt_if_a_correct_store_could_fail_it() {
-    for (reply, error) in [
-        ("failed", "429 slow down"),
-        ("failed", "507 full"),
-        ("refused", "409 sold out"),
-        ("empty", "the result is empty"),
-    ] {
+    for (reply, error) in [("refused", "409 sold out"), ("empty", "the result is empty")] {
         assert_eq!(after_kill(&[failed_audit(reply, error)], &[]), "doubt", "{error}");
     }
     let starved = (40, json!({"event": "starved", "lasted_ms": 20_000}));
@@ -331,23 +255,6 @@ fn outage_that_precedes_the_first_fault_has_no_later_fact() {
         incident(1).headline.starts_with("No recovery"),
         "one failure may be chance"
     );
-}
-
-#[test]
-fn backlog_that_outlasts_the_audit_is_a_doubt_about_the_rate() {
-    let after = |timeouts: usize| {
-        let set = |process| json!({"process": process, "f": "set", "key": "n2", "value": 1, "node": "n2"});
-        let mut events = operation(0, 1, &set(0), &json!({"type": "ok"})).to_vec();
-        events.extend(
-            (1..=timeouts)
-                .flat_map(|it| operation(5, 7, &set(it), &json!({"type": "info", "error": "timeout"}))),
-        );
-        events.push(nemesis(75, &failed_audit("unanswered", "timeout").1));
-        verdict(&history(&json!({}), events))
-    };
-    let (incidents, doubt) = after(100);
-    assert!(incidents.is_empty() && doubt.expect("a doubt").message.contains("Lower --rate"));
-    assert_eq!(after(10).0.len(), 1, "ten writes take ten seconds");
 }
 
 #[test]

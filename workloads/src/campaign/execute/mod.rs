@@ -350,8 +350,9 @@ pub(crate) fn fits(estimate: Duration, deadline: Option<Instant>) -> bool {
     deadline.is_none_or(|deadline| estimate <= deadline.saturating_duration_since(Instant::now()))
 }
 
-/// The time after which a run counts as hung. With known bugs, it leaves room for several controls.
+/// The time after which a run counts as hung. It leaves room for the control of a stall, and for several of
+/// known bugs.
 pub(crate) fn timeout_of(config: &Settings) -> Duration {
-    let runs = if config.known_bugs().is_empty() { 1 } else { 8 };
+    let runs = if config.known_bugs().is_empty() { 3 } else { 8 };
     bound(config.longest_real_load(), config.check_limit) * runs
 }

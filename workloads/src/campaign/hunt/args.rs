@@ -15,9 +15,10 @@ use crate::system::System;
 /// Flags of `hunt`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HuntArgs {
-    /// Time to search, summed over resumed hunts. Confirming and reducing a finding come on top
-    #[arg(long, default_value = "5m", value_parser = duration, value_name = "TIME")]
-    pub(crate) budget: Duration,
+    /// Time to search, summed over resumed hunts. Confirming and reducing a finding come on top. Default: 5m, or until
+    /// the classic scenarios are done
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub(crate) budget: Option<Duration>,
     /// Stop after this many runs, even if budget is left
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub(crate) runs: Option<u32>,
@@ -46,6 +47,13 @@ pub(crate) struct HuntArgs {
     /// Directory for the journal, the report and the runs. Default: one under --store, named after the settings and programs
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
+}
+
+impl HuntArgs {
+    /// The time to search. Without `--budget`, the classic scenarios may take longer.
+    pub(super) fn budget(&self) -> Duration {
+        self.budget.unwrap_or(Duration::from_secs(300))
+    }
 }
 
 /// Flags of `run`, by their long names. A switch has an empty value.

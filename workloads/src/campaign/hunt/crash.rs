@@ -93,9 +93,9 @@ impl Planned {
             .chain((!args.keep_going).then(|| "--stop-on-first".to_owned()))
             .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
             .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")));
-        (is_possible && !is_narrowed && args.budget / SHARE >= LIMITS.0).then(|| Self {
+        (is_possible && !is_narrowed && args.budget() / SHARE >= LIMITS.0).then(|| Self {
             arguments: flags.collect(),
-            budget: args.budget,
+            budget: args.budget(),
             is_main: config.nodes == 1,
         })
     }

@@ -219,7 +219,10 @@ impl Entry {
             Contribution::Broken
         } else if self.observation.unrecovered || self.observation.doubts.contains(&DoubtKind::Unrecovered) {
             Contribution::Unrecovered
-        } else if self.observation.doubts.contains(&DoubtKind::FailedBesideOthers) {
+        } else if [DoubtKind::FailedBesideOthers, DoubtKind::AddressesChanged]
+            .iter()
+            .any(|it| self.observation.doubts.contains(it))
+        {
             Contribution::Unconfirmed
         } else if self.leaves_rule_open() {
             Contribution::RuleOpen

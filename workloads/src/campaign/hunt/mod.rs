@@ -60,6 +60,7 @@ use crate::record::owned;
 use crate::verdict::Grade;
 use crate::verdict::company::Review;
 use crate::verdict::search::End;
+use crate::workload::AnyWorkload;
 use crash::CrashStage;
 use executed::Executed;
 use experiment::{Entry, Experiment, Faults};
@@ -265,7 +266,7 @@ impl Hunt {
             Some(_) => ("extend-to", left.clamp(length, length * 2 + EXTENSION)),
             None if length == DEFAULT_RUN && is_exercise => ("extend-to", left.clamp(length, length * 2)),
             None if length == DEFAULT_RUN => {
-                let most = (self.args.budget / DEFAULT_SHARE).min(crate::config::LONGEST_LOAD);
+                let most = (self.args.budget() / DEFAULT_SHARE).min(crate::config::LONGEST_LOAD);
                 ("extend-to", left.min(most).max(length))
             }
             None => ("time-limit", length),
@@ -348,7 +349,7 @@ impl<'a> RunningHunt<'a> {
         nemesis::say!(
             "hunting in {} for {}: seed {}, {}",
             hunt.name(),
-            nemesis::Span(hunt.args.budget),
+            nemesis::Span(hunt.args.budget()),
             hunt.args.seed,
             self.out.display()
         );
@@ -385,7 +386,7 @@ impl<'a> RunningHunt<'a> {
 
     /// When the budget and its grace period end.
     fn deadline(&self) -> Option<Instant> {
-        let left = self.hunt.args.budget.saturating_sub(self.earlier);
+        let left = self.hunt.args.budget().saturating_sub(self.earlier);
         self.started.checked_add(left.saturating_add(GRACE))
     }
 
@@ -406,6 +407,7 @@ impl<'a> RunningHunt<'a> {
         }
         if !past.iter().all(Entry::is_broken)
             && hunt.args.runs.is_none()
+            && hunt.args.budget.is_some()
             && !std::mem::replace(&mut self.has_checked_budget, true)
             && self.summary().is_short_of_time()
         {
@@ -540,12 +542,10 @@ impl Strategy for RunningHunt<'_> {
 impl RunningHunt<'_> {
     fn choose(&mut self, running: &[&Pending]) -> Result<Option<(Job, Pending)>> {
         let (hunt, past) = (self.hunt, self.journal.entries());
-        let left = hunt.args.budget.saturating_sub(self.elapsed());
+        let left = hunt.args.budget().saturating_sub(self.elapsed());
         // The first run starts however short the budget is. Track that with a flag, because the run leaves no journal
         // entry if the deadline stops it while its cluster is starting.
-        if std::mem::replace(&mut self.has_started, true) && left.is_zero() {
-            return Ok(None);
-        }
+        let is_over = std::mem::replace(&mut self.has_started, true) && left.is_zero();
         let search = Search::new(&hunt.space, &hunt.args, past, left);
         let running = Vec::from_iter(running.iter().filter_map(|it| match it {
             Pending::Run(run, since) => Some((&run.0, since.elapsed())),
@@ -555,14 +555,22 @@ impl RunningHunt<'_> {
         if hunt.args.runs.is_some_and(|runs| number > runs as usize) {
             return Ok(None);
         }
-        let next = search.first_beside(&running, |experiment| {
-            self.prepare(experiment, number, left)
-                .map_err(|error| {
-                    tracing::debug!("`run` refuses a candidate: {error:#}");
-                    refusal = Some(error);
-                })
-                .ok()
-        });
+        let mut first_of = |search: Search<'_>, left, deadline| {
+            search.first_beside(&running, |experiment| {
+                self.prepare(experiment, number, left, deadline)
+                    .map_err(|error| {
+                        tracing::debug!("`run` refuses a candidate: {error:#}");
+                        refusal = Some(error);
+                    })
+                    .ok()
+            })
+        };
+        let mut next = (!is_over)
+            .then(|| first_of(search, left, self.deadline()))
+            .flatten();
+        if next.is_none() && hunt.args.budget.is_none() {
+            next = first_of(search.in_overtime(), search::OVERTIME, None);
+        }
         let startup = past
             .iter()
             .find(|it| !it.is_broken())
@@ -589,8 +597,14 @@ impl RunningHunt<'_> {
             .map_or(Ok(next), Err)
     }
 
-    /// The job for the hunt's run of this `number`.
-    fn prepare(&self, experiment: Experiment, number: usize, left: Duration) -> Result<(Job, Pending)> {
+    /// The job for the hunt's run of this `number`, which may take the time that is `left`.
+    fn prepare(
+        &self,
+        experiment: Experiment,
+        number: usize,
+        left: Duration,
+        deadline: Option<Instant>,
+    ) -> Result<(Job, Pending)> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         let search = Search::new(&hunt.space, &hunt.args, past, left);
         let pace = search.pace(experiment.nodes);
@@ -611,7 +625,13 @@ impl RunningHunt<'_> {
             // A guest's startup is measured in simulated time.
             start_limit: (is_untried && config.simulation.is_none())
                 .then(|| pace.startup * START_FACTOR + START_MARGIN),
-            stop: self.deadline().map(Stop::Deadline),
+            // A guest has its own clock, and `exercise` its own check of recovery.
+            stop: deadline.map(
+                match config.simulation.is_some() || config.workload == AnyWorkload::Exercise {
+                    true => Stop::Deadline,
+                    false => Stop::Load,
+                },
+            ),
             ..Job::default()
         };
         Ok((job, Pending::Run(Box::new((experiment, config)), Instant::now())))
@@ -633,7 +653,8 @@ impl RunningHunt<'_> {
                 let (job, pending) = self.prepare(
                     experiment,
                     self.journal.entries().len() + 1,
-                    self.hunt.args.budget,
+                    self.hunt.args.budget(),
+                    None,
                 )?;
                 let confirmed = executor.confirm_postponed(first, job)?;
                 confirmed.map(|ran| self.record(pending, ran)).transpose()?;

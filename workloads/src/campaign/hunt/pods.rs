@@ -129,7 +129,7 @@ impl Pods {
             name: format!("seed {seed}"),
             arguments: remote.inputs.relocate(arguments),
             estimate: Duration::ZERO,
-            timeout: hunt.args.budget + hunt.args.reduction.reduce_budget * reductions + margin,
+            timeout: hunt.args.budget() + hunt.args.reduction.reduce_budget * reductions + margin,
             folder: Some(folder),
         }
     }

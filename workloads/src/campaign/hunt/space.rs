@@ -9,11 +9,10 @@ use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
-use super::faults::{FaultSet, is_damage, killed};
+use super::faults::{FaultSet, is_damage};
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::{LeftOut, SHAPING_FLAGS, Settings, duration, of_a_dependency, prefers_write_once};
 use crate::system::{System, nearest};
-use crate::verdict::search::Minimum;
 use crate::workload::{AnyWorkload, LoadOptions, Stress, WRITE_ONCE, Workload};
 
 /// The workloads that most runs use, in order of preference. They expose the most effects of faults.
@@ -60,8 +59,6 @@ pub(super) struct Space {
     /// Whether the command line sets the rate. That of the system file is among the pins too.
     pub(super) is_rate_typed: bool,
     pub(super) budget: Duration,
-    /// Whether the user has limited the runs, their length, their faults or their workload.
-    pub(super) is_narrowed: bool,
     /// A run of the main workload on the preferred cluster size.
     pub(super) config: Settings,
     /// The main workload first.
@@ -158,11 +155,7 @@ impl Space {
             has_client_program: system.client.is_some(),
             pins,
             is_rate_typed,
-            budget: args.budget,
-            is_narrowed: args.runs.is_some()
-                || ["nemesis", "time-limit", "workload", "ops"]
-                    .iter()
-                    .any(|it| typed.contains_key(*it)),
+            budget: args.budget(),
             config,
             sizes,
         })
@@ -200,16 +193,20 @@ impl Space {
             && config.workload.built_in().is_some_and(is_replaced)
     }
 
-    /// What a hunt in this space must test before it can pass.
-    pub(super) fn minimum(&self) -> Minimum {
+    pub(super) fn has_faults(&self) -> bool {
+        !self.sizes[0].all().is_empty() || !self.sizes[0].standard.is_empty()
+    }
+
+    /// Whether the store has a leader and promises a failover, and the hunt has a fault that forces one.
+    pub(super) fn must_fail_over(&self) -> bool {
         let set = &self.sizes[0];
-        if !self.is_narrowed && set.all().iter().any(|fault| killed(fault).is_some()) {
-            Minimum::Kills
-        } else if set.all().is_empty() && set.standard.is_empty() {
-            Minimum::Load
-        } else {
-            Minimum::Faults
-        }
+        self.config.knows_leader()
+            && self.config.promises_failover()
+            && set.nodes > 2
+            && set
+                .all()
+                .iter()
+                .any(|fault| fault.needs_leader() && fault.kind.isolates())
     }
 
     /// The length of every run, if the user gave one.

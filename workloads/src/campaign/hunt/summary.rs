@@ -19,7 +19,8 @@ use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Results, Tally, Verdict};
 use crate::record::functions::FunctionCoverage;
-use crate::verdict::search::{self, Conclusion, Contribution, End, Minimum};
+use crate::verdict::search::{self, Conclusion, Contribution, End};
+use crate::verdict::situation::Situation;
 use crate::verdict::{DoubtKind, Grade};
 
 /// The verdict of a hunt, as `hunt.json` names it.
@@ -162,7 +163,8 @@ impl<'a> Summary<'a> {
             .map(|(run, entry)| HuntFinding::of(run, entry, out))
             .collect();
         let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
-        let (grade, mut sentence) = verdict(past, crash.as_ref(), space.minimum(), end);
+        let gaps = Gaps::of(hunt, past, &items, needed(List::Scenarios));
+        let (grade, mut sentence) = verdict(past, crash.as_ref(), &gaps, end);
         let verdict = Outcome::from(grade);
         let found = past
             .iter()
@@ -170,7 +172,8 @@ impl<'a> Summary<'a> {
             .filter_map(|entry| entry.folder(out));
         let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
         let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
-        let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget.as_secs_f64()) {
+        let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget().as_secs_f64())
+        {
             _ if verdict == Outcome::Invalid && !args.keep_going => "use --keep-going".to_owned(),
             _ if verdict == Outcome::Error => "run `workloads doctor`".to_owned(),
             _ if end != End::Finished => "let the hunt finish".to_owned(),
@@ -214,7 +217,7 @@ impl<'a> Summary<'a> {
             runs: past.len(),
             seconds,
             needed_s,
-            budget_s: args.budget.as_secs_f64(),
+            budget_s: args.budget().as_secs_f64(),
             finding: findings.first().cloned(),
             findings,
             tally: Tally::of(past.iter().map(|entry| &entry.trial)),
@@ -380,13 +383,43 @@ impl HuntFinding {
     }
 }
 
+/// What a hunt must test before it can pass, and has not.
+#[derive(Default)]
+pub(super) struct Gaps {
+    pub(super) has_faults: bool,
+    /// The classic scenarios that have had no conclusive run, and the remedy.
+    pub(super) classics: Option<String>,
+    pub(super) lacks_failover: bool,
+}
+
+impl Gaps {
+    /// `needed_s` is the budget that suffices for all scenarios.
+    fn of(hunt: &Hunt, past: &[Entry], items: &[Item<'_>], needed_s: Option<f64>) -> Self {
+        let missed = Vec::from_iter(items.iter().filter(|it| it.is_classic && !it.is_done));
+        let failure = past.iter().rfind(|it| !it.is_conclusive() && !it.is_cut_short());
+        let remedy = match (failure, needed_s) {
+            (Some(run), _) if !missed.iter().any(|it| it.is_owed()) => {
+                format!("The last of them is {}", run.trial.verdict.describe(None))
+            }
+            _ if hunt.args.runs.is_some_and(|runs| past.len() >= runs as usize) => "Omit --runs".to_owned(),
+            (_, Some(needed_s)) => format!("Omit --budget, or use --budget {}m", advised_minutes(needed_s)),
+            (_, None) => "Omit --budget".to_owned(),
+        };
+        let names = Vec::from_iter(missed.iter().map(|it| it.name.as_str())).join(", ");
+        let has_failed_over = |it: &Entry| it.observation.situations.contains_key(&Situation::Failover);
+        let has_waited = |it: &Entry| it.observation.doubts.contains(&DoubtKind::NeverFailedOver);
+        Self {
+            has_faults: hunt.space.has_faults(),
+            classics: (!missed.is_empty())
+                .then(|| format!("these classic scenarios had no conclusive run: {names}. {remedy}")),
+            lacks_failover: (hunt.space.must_fail_over() || past.iter().any(has_waited))
+                && !past.iter().any(has_failed_over),
+        }
+    }
+}
+
 /// The verdict and its reason.
-pub(super) fn verdict(
-    past: &[Entry],
-    stage: Option<&CrashStage>,
-    minimum: Minimum,
-    end: End,
-) -> (Grade, String) {
+pub(super) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, end: End) -> (Grade, String) {
     let runs = past.iter().map(|it| {
         (
             it.contribution(),
@@ -396,7 +429,9 @@ pub(super) fn verdict(
     let search = search::Search {
         runs: runs.collect(),
         crash_stage: stage.map(|it| &it.assessment),
-        minimum,
+        has_faults: gaps.has_faults,
+        lacks_classics: gaps.classics.is_some(),
+        lacks_failover: gaps.lacks_failover,
         end,
     };
     let (passes, known) = (
@@ -422,9 +457,10 @@ pub(super) fn verdict(
         Conclusion::Unfinished => {
             "UNKNOWN: no bug is confirmed so far, but the hunt is not finished".to_owned()
         }
-        Conclusion::OnlyCutShort => {
-            "UNKNOWN: the budget ended before any run did; increase --budget".to_owned()
-        }
+        Conclusion::ClassicsUntried => match &gaps.classics {
+            Some(why) => format!("UNKNOWN: {why}"),
+            None => "UNKNOWN: the budget ended before any run did; omit --budget".to_owned(),
+        },
         Conclusion::Unrecovered(run) => format!(
             "UNKNOWN: run {} ended while the system had not recovered; repeat it with a longer --extend-to or \
              --time-limit: {}",
@@ -462,8 +498,9 @@ pub(super) fn verdict(
         Conclusion::MostFaultsUndecided => {
             format!("UNKNOWN: every run with {undecided} was inconclusive; increase --budget or --runs")
         }
-        Conclusion::NeverKilled => {
-            "UNKNOWN: no node was killed in a conclusive run; increase --budget, or use --except kill"
+        Conclusion::NeverFailedOver => {
+            "UNKNOWN: no node ever took over from the leader. If none should, add `failover = false` to [scope]; if a \
+             failover is slow, wait longer, as with --fault-duration 1s..2m"
                 .to_owned()
         }
         Conclusion::Passed => {

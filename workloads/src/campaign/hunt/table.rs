@@ -197,6 +197,11 @@ fn failover_turns(_: &Space, pace: &Pace, _: &[Entry]) -> usize {
 }
 
 impl Row {
+    /// Whether a hunt passes only after a conclusive try of it.
+    pub(super) fn is_classic(&self, space: &Space) -> bool {
+        self.list == Some(List::Scenarios) && (self.is_first)(space)
+    }
+
     /// The faults of one turn, and the exact length of its load.
     pub(super) fn draw(&self, mut timeline: Timeline<'_>) -> Option<(Faults, Duration)> {
         match self.plan {

@@ -18,7 +18,6 @@ use crate::campaign::tally::tests::trial;
 use crate::cli::{Command, Parsed};
 use crate::config::RunArgs;
 use crate::config::schedule::removes_leader;
-use crate::verdict::search::Minimum;
 use crate::verdict::situation::Situation;
 
 fn hunt(flags: &str) -> Result<Hunt> {
@@ -29,12 +28,11 @@ fn hunt(flags: &str) -> Result<Hunt> {
 }
 
 fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
-    let minimum = if has_faults {
-        Minimum::Faults
-    } else {
-        Minimum::Load
+    let gaps = summary::Gaps {
+        has_faults,
+        ..summary::Gaps::default()
     };
-    let (grade, sentence) = summary::verdict(past, None, minimum, end);
+    let (grade, sentence) = summary::verdict(past, None, &gaps, end);
     (grade.into(), sentence)
 }
 
@@ -119,7 +117,7 @@ fn spend(hunt: &Hunt, overhead: u64) -> Vec<Entry> {
             &hunt.space,
             &hunt.args,
             &past,
-            hunt.args.budget.saturating_sub(spent),
+            hunt.args.budget().saturating_sub(spent),
         );
         let Some(experiment) = search.candidates().next() else {
             return past;
@@ -791,7 +789,7 @@ fn default_run_gets_at_most_a_third_of_the_budget() {
     for budget in [30, 90, 300] {
         let hunt = hunt(&format!("--budget {budget}s --except storm")).expect("valid");
         let first = default_run(first_tries(&hunt)).experiment;
-        let config = hunt.configure(&first, Path::new("unused"), hunt.args.budget);
+        let config = hunt.configure(&first, Path::new("unused"), hunt.args.budget());
         assert_eq!(config.expect("valid").longest_load().as_secs(), budget / 3);
     }
 }

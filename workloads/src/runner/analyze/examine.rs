@@ -16,22 +16,19 @@ use super::metadata::RunMetadata;
 use crate::analysis::exercise::{DumpCheck, Exercised};
 use crate::analysis::findings::{CheckedRun, PROVED_PART};
 use crate::analysis::{
-    Conduct, Coverage, Finding, Note, Plan, bypassed_links, diagnose, incidents, keep_stored_recovery,
-    missing_commits, refused_keys_note, rule, sessions, shortfalls,
+    Baseline, Conduct, Coverage, Finding, HAS_CONTROLS, Incident, Note, Plan, bypassed_links, diagnose,
+    incidents, keep_stored_recovery, missing_commits, needs_control, refused_keys_note, rule, sessions,
+    shortfalls,
 };
 use crate::exercise::Script;
-use crate::finding::Signature;
+use crate::finding::{Blamed, Contrast, Signature};
+use crate::record::results::Results;
 use crate::report::{self, Details, LogExcerpt, OnsetDetails};
 use crate::runner::signals::Signals;
 use crate::runner::{control, follow_up, node_logs, suspicion};
 use crate::simulation;
 use crate::system::ProgramCommand;
-use crate::verdict::{Assessment, Doubt, DoubtKind};
-
-/// The caveat that is added to a finding if each node was given different addresses for the cluster's members.
-const ADDRESS_CAVEAT: &str = "whether the store needs the same member addresses on every node, as when it hashes them. \
-    For link faults, Ordeal gave each node different ones. If the store does, this finding may be false: write \
-    {advertise} in `member` and wherever a node names itself, or use the full lab";
+use crate::verdict::{Assessment, Doubt, DoubtKind, Grade};
 
 /// How a history was checked.
 #[derive(Serialize)]
@@ -97,9 +94,8 @@ impl Checking<'_> {
         if is_suspicious {
             details.logs = node_logs::digests(dir, history, &conduct, failed_at);
         }
-        let last_log_line = |node: &str| details.crash_quote(node, &excerpt(dir, node, None).tail);
-        let (mut incidents, mut unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
-        keep_stored_recovery(dir, history, &mut incidents, &mut unrecovered);
+        let is_decided = metadata.known_bugs.is_empty() && failed_at.is_some();
+        let (incidents, unrecovered) = self.incidents(&conduct, &coverage, &details, is_decided);
         let mut anomalies = Vec::from_iter(incidents.iter().map(|it| it.finding.clone()));
 
         let mut assessment = Assessment::new(Vec::new(), unrecovered);
@@ -147,11 +143,13 @@ impl Checking<'_> {
             (assessment.findings, unchecked) = run.findings();
             assessment.add_doubts(unchecked);
             follow_up::add_experiments(dir, &mut assessment.findings, diagnosis, &conduct.faults);
+            self.check_addresses(&mut assessment);
             control::apply(dir, known, &coverage.situations, self.signals, &mut assessment);
         }
         // If there is a violation but no finding was derived for it above, add a generic finding so that the run is
         // still invalid.
         if assessment.findings.is_empty()
+            && !assessment.has_doubt(DoubtKind::AddressesChanged)
             && (!anomalies.is_empty() || matches!(verdict, Some(Verdict::Illegal(_))))
         {
             assessment.findings.push(Signature::new(PROVED_PART).into());
@@ -159,12 +157,6 @@ impl Checking<'_> {
         let simulation = simulation::Record::read(dir)?;
         let failure = simulation.as_ref().and_then(|it| it.failure.as_ref());
         assessment.add_doubts(failure.map(|why| DoubtKind::SimulationFailed.because(why)));
-        if history.header().other.contains_key(super::DIFFERENT_ADDRESSES)
-            && let Some(finding) = assessment.findings.iter_mut().find(|it| it.known.is_none())
-        {
-            finding.not_checked.push(ADDRESS_CAVEAT.to_owned());
-            notes.push(format!("Not checked: {ADDRESS_CAVEAT}"));
-        }
         let findings = &assessment.findings;
         details.follow_up = follow_up::of(dir, findings, known, &assessment.listed_doubts());
         details.follow_up.notes.splice(..0, notes);
@@ -179,6 +171,7 @@ impl Checking<'_> {
             metadata.again = simulation.again;
             metadata.notes.extend(simulation.notes);
         }
+        details.incidents = incidents;
         details.assessment = assessment.clone();
         Ok(Examined {
             scripts: exercised
@@ -193,6 +186,53 @@ impl Checking<'_> {
             coverage,
             anomalies,
         })
+    }
+
+    /// The findings that need no counterexample, and the doubt about recovery. Asks for the control of a stall, unless
+    /// the run `is_decided` without it.
+    fn incidents(
+        &self,
+        conduct: &Conduct,
+        coverage: &Coverage,
+        details: &Details,
+        is_decided: bool,
+    ) -> (Vec<Incident>, Option<Doubt>) {
+        let (dir, history, header) = (self.dir, &**self.history, self.history.header());
+        let has_controls = header
+            .other
+            .get(HAS_CONTROLS)
+            .and_then(serde_json::Value::as_bool);
+        let is_old = has_controls.is_none() && details.dumps.is_none();
+        let stored = is_old
+            .then(|| <Results>::read(dir).ok())
+            .flatten()
+            .filter(|it| it.started == header.started);
+        let control = match has_controls {
+            Some(true) if !is_decided && needs_control(history, conduct, coverage) => {
+                control::contrast(dir, Blamed::Faults, self.signals)
+            }
+            _ => stored.as_ref().map(|_| Contrast::Skipped),
+        };
+        let baseline = match has_controls == Some(true) || stored.is_some() {
+            true => Baseline::Control(control.as_ref()),
+            false => Baseline::SameRequest,
+        };
+        let last_log_line = |node: &str| details.crash_quote(node, &excerpt(dir, node, None).tail);
+        let (mut incidents, mut doubt) = incidents(history, conduct, coverage, baseline, last_log_line);
+        if let Some(stored) = &stored {
+            keep_stored_recovery(stored, &mut incidents, &mut doubt);
+        }
+        (incidents, doubt)
+    }
+
+    /// If Ordeal gave each node other addresses for its peers, a new finding needs a control that also fails without
+    /// that change.
+    fn check_addresses(&self, assessment: &mut Assessment) {
+        let has = |field| self.history.header().other.contains_key(field);
+        if has(super::DIFFERENT_ADDRESSES) && has(HAS_CONTROLS) && assessment.grade() == Grade::Fail {
+            assessment
+                .apply_address_control(control::contrast(self.dir, Blamed::Addresses, self.signals).as_ref());
+        }
     }
 
     fn options(&self) -> CheckOptions {
@@ -268,7 +308,7 @@ fn coverage_doubts(history: &History, conduct: &Conduct, coverage: &Coverage, pl
     doubts.extend(Note::incomplete_faults(history).map(|it| DoubtKind::FaultHadNoEffect.because(it)));
     doubts.extend(bypassed_links(history));
     if conduct.cut_short.is_none() {
-        doubts.extend(coverage.doubt().map(|it| DoubtKind::SituationMissed.because(it)));
+        doubts.extend(coverage.doubt(plan));
         doubts.extend(sessions::never_moved(history));
     }
     doubts

@@ -54,9 +54,7 @@ impl Attempt {
     ) -> Self {
         let is_suspect = matches!(requirement.origin, Origin::Suspect(_));
         let once = options.using_keys_once(requirement.function);
-        let renewed = once
-            .filter(|_| !is_suspect)
-            .and_then(|it| it.on_new_keys(&requirement.request, load));
+        let renewed = once.and_then(|it| it.on_new_keys(&requirement.request, load));
         // A store may limit the rate of writes to a key, and a lock may expire, so late retries alternate their pace.
         let tries = requirement.nodes[node].tries;
         let is_slow = tries >= TRIES && !tries.is_multiple_of(2);
@@ -83,7 +81,7 @@ impl Attempt {
         let Some(workload) = options.workload else {
             return self.next_own_step(options, load);
         };
-        if self.uses_keys_once && !self.is_new_key && self.outcomes.is_empty() && !self.may_resend {
+        if self.uses_keys_once && !self.is_new_key {
             return None;
         }
         let script = Script {

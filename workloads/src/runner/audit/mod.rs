@@ -116,8 +116,6 @@ pub(super) enum Turn {
 pub(super) struct Obstacle {
     pub(super) function: &'static str,
     pub(super) node: String,
-    /// When the audit began.
-    pub(super) since: Nanos,
 }
 
 /// Runs the audits of one run.
@@ -211,7 +209,6 @@ impl Auditor {
         Some(Obstacle {
             function: setback.step.f,
             node: self.options.nodes[node].clone(),
-            since: round.began,
         })
     }
 
@@ -323,11 +320,9 @@ impl Auditor {
             if workload.tracks(request, outcome) {
                 load.update(context, request, outcome);
             }
-            // The load may not read a key on which its only write failed.
-            let is_first_write = attempt.is_new_key || attempt.may_resend;
             let read = workload
                 .read_of(request)
-                .filter(|it| is_first_write && may_have_written && !self.final_reads.contains(it));
+                .filter(|it| attempt.is_new_key && function.writes && !self.final_reads.contains(it));
             self.final_reads.extend(read);
         }
         if function.writes && reply == Reply::Served {

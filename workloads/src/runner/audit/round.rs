@@ -65,10 +65,11 @@ fn suspects(options: &Options, traffic: &Traffic) -> Vec<Requirement> {
     let mut all = Vec::new();
     for (function, node, suspect) in traffic.suspects() {
         let mut repeated = requirement(options, traffic, suspect.request.clone(), Origin::Suspect(node));
-        let is_definite = !matches!(suspect.reply, Reply::Indeterminate | Reply::Unanswered);
-        if let Some(workload) = options.using_keys_once(function) {
-            (repeated.may_resend, repeated.width) = (is_definite && workload.resends_failed_writes(), 1);
-        } else if options.workload.is_none() {
+        if options.using_keys_once(function).is_some() {
+            // Even a write that was refused may still take effect, and a second one would hide that.
+            continue;
+        }
+        if options.workload.is_none() {
             // A user's rule may not expect a request twice, so resend only one that failed at a working node.
             repeated.may_resend = suspect.reply == Reply::Failed && suspect.is_relapse;
             repeated.is_waived = suspect.reply == Reply::Mismatch;

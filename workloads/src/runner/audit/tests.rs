@@ -290,7 +290,7 @@ fn store_that_cannot_create_keys_after_a_fault_fails() {
 }
 
 #[test]
-fn write_that_an_audit_resends_gets_a_final_read() {
+fn key_that_an_audit_writes_gets_a_final_read() {
     let habit: Habit<'_> = &|_, _, age| fail_if(age.is_some_and(|age| age < 1.0), "connection refused");
     let mut run = Simulation::new("write-once", habit);
     run.load_and_audit(Occasion::Baseline);
@@ -301,6 +301,20 @@ fn write_that_an_audit_resends_gets_a_final_read() {
     for (key, _) in run.data.iter().filter(|(_, value)| !value.is_nil()) {
         assert!(reads.iter().any(|read| read.key == *key), "{key}");
     }
+}
+
+#[test]
+fn audit_never_writes_a_key_again_that_the_store_has_refused() {
+    let written = std::cell::RefCell::new(BTreeSet::new());
+    let habit: Habit<'_> = &|_, it, age| {
+        assert!(
+            it.f == "get" || written.borrow_mut().insert(it.key.clone()),
+            "{it:?}"
+        );
+        fail_if(age.is_some_and(|age| age < 1.0), "503 no leader")
+    };
+    let audit = audit("write-once", habit);
+    assert!(audit.requests > 0 && audit.failures.is_empty(), "{audit:?}");
 }
 
 #[test]

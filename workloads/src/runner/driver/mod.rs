@@ -22,7 +22,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::background::Background;
-use super::audit::Obstacle;
 use super::events::Events;
 use super::faults::Watch;
 use super::named::NamedFaults;
@@ -141,6 +140,9 @@ impl<'a> Driver<'a> {
     /// Applies and undoes faults until the load ends, and stops a load that has no time limit. Faults still active then
     /// are left to the final heal. `ready` waits until all nodes are ready.
     pub(super) async fn carry_out<F: Future<Output = bool>>(&mut self, ready: impl Fn() -> F) {
+        if self.run.config.is_stall_control {
+            self.pretend_fault().await;
+        }
         while !self.stopped() {
             self.measure_before_plan().await;
             let now = self.observe();
@@ -326,25 +328,6 @@ impl<'a> Driver<'a> {
             no_recovery_promised: !self.is_recovery_promised(),
         })
         .record(&self.run.recorder, "measured");
-    }
-
-    /// Records the request that an audit was still retrying when a signal ended the run, if there is one.
-    pub(super) fn record_open_audit(&self) {
-        let obstacle = self.run.steering.auditor().obstacle();
-        if let Some(Obstacle {
-            function,
-            node,
-            since,
-        }) = obstacle
-        {
-            let lasted_ms = (self.run.recorder.now().0 - since.0) / 1_000_000;
-            Note::Unrecovered {
-                node,
-                function: function.to_owned(),
-                lasted_ms,
-            }
-            .record(&self.run.recorder, "unrecovered");
-        }
     }
 
     /// Starts tracking recovery from now. Called after healing the faults that were still active when the load ended.

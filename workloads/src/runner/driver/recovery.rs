@@ -30,7 +30,7 @@ pub(super) fn nanos(at: Duration) -> Nanos {
 
 impl Driver<'_> {
     /// Whether the system must recover by itself from every fault so far.
-    pub(in crate::runner) fn must_recover(&self) -> bool {
+    pub(super) fn must_recover(&self) -> bool {
         self.is_recovery_promised() && !self.needs_repair() && !self.run.faults.has_failed()
     }
 
@@ -68,6 +68,17 @@ impl Driver<'_> {
         }
         self.run.steering.auditor().cancel();
         self.sleep_until(self.now() + RESUMED).await;
+    }
+
+    /// In the control of a stall: prepares the audit as the first fault would, but injects none.
+    pub(super) async fn pretend_fault(&mut self) {
+        while self.run.observer.acknowledged() == 0 && !self.stopped() {
+            self.sleep_until(self.now() + TICK).await;
+        }
+        self.needs_baseline = true;
+        self.measure_widths(self.now() + CALM_START).await;
+        self.run.steering.auditor().disturb();
+        self.observe();
     }
 
     /// Delays the next fault until background work has resumed and, if the fault may restart a node, until the system
@@ -180,7 +191,12 @@ impl Driver<'_> {
     pub(in crate::runner) async fn await_audit(&mut self, is_last: bool) -> bool {
         let (began, mut is_announced) = (self.now(), false);
         while !self.stopped() {
-            if !self.must_recover() || self.has_active_fault() {
+            let is_due = if is_last {
+                !self.run.faults.has_failed()
+            } else {
+                self.must_recover()
+            };
+            if !is_due || self.has_active_fault() {
                 self.run.steering.auditor().cancel();
                 break;
             }
@@ -199,7 +215,7 @@ impl Driver<'_> {
                 }
             }
             let obstacle = self.run.steering.auditor().obstacle();
-            if let Some(Obstacle { function, node, .. }) =
+            if let Some(Obstacle { function, node }) =
                 obstacle.filter(|_| now > began + SILENCE && !is_announced)
             {
                 let limit = self.pacing.recovery_limit();

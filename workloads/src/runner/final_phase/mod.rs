@@ -39,14 +39,18 @@ struct Healed {
 }
 
 impl Run<'_> {
-    /// Heals the faults that are still active, and audits the system if it must recover from them by itself.
+    /// Heals the faults that are still active, and audits the system unless a node has failed.
     pub(super) async fn last_audit(
         &self,
         workers: &mut Workers,
         driver: &mut Driver<'_>,
         recording: &Recording,
     ) -> Result<()> {
-        let Some(steering) = workers.steering.clone().filter(|_| driver.must_recover()) else {
+        let Some(steering) = workers
+            .steering
+            .clone()
+            .filter(|_| !recording.faults.has_failed())
+        else {
             return Ok(());
         };
         if driver.has_active_fault() {

@@ -227,7 +227,7 @@ impl<'a> Search<'a> {
     /// Returns how long a load must last to justify the cost of starting a cluster.
     fn worthwhile(&self, pace: &Pace) -> Duration {
         (pace.overhead * WORTHWHILE)
-            .min(self.args.budget / WORTHWHILE)
+            .min(self.args.budget() / WORTHWHILE)
             .min(LONGEST)
     }
 

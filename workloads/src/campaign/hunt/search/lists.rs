@@ -11,6 +11,9 @@ use crate::campaign::hunt::space::{Supported, nodes};
 use crate::campaign::hunt::table::Sizes;
 use crate::workload::Stress;
 
+/// How often a classic scenario is repeated while its runs are inconclusive.
+const CLASSIC_RETRIES: usize = 3;
+
 /// An entry of a list: a row of the table on one cluster size, or a workload other than the main one.
 #[derive(Clone)]
 pub(in crate::campaign::hunt) struct Item<'a> {
@@ -20,6 +23,8 @@ pub(in crate::campaign::hunt) struct Item<'a> {
     /// Whether the entry exists to try a workload, rather than a row of the table. Such an entry is not repeated,
     /// because the repeats of other entries choose among the workloads at random.
     pub(in crate::campaign::hunt) is_workload: bool,
+    /// See [`Row::is_classic`](crate::campaign::hunt::table::Row::is_classic).
+    pub(in crate::campaign::hunt) is_classic: bool,
     /// Whether it has had a conclusive try.
     pub(in crate::campaign::hunt) is_done: bool,
     /// How long the runs of its first try are expected to take, if it has had none.
@@ -43,6 +48,11 @@ impl Item<'_> {
         matches!(self.tries, Tries::Some(_))
     }
 
+    /// Whether it is a classic scenario that needs another run, and may get one.
+    pub(in crate::campaign::hunt) fn is_owed(&self) -> bool {
+        self.is_classic && !self.is_repeat()
+    }
+
     pub(super) fn is_scheduled(&self) -> bool {
         !(self.is_workload && self.is_repeat())
     }
@@ -50,11 +60,11 @@ impl Item<'_> {
 
 /// Returns how often an entry was tried, where one try takes `turns` runs. `all` is the number of its runs, `first` the
 /// number of those that used the workload of its first try, and `done` the number of those `first` runs that were
-/// conclusive.
-fn tries(all: usize, first: usize, done: usize, turns: usize) -> Tries {
+/// conclusive. An inconclusive first try gets at most `retries` more.
+fn tries(all: usize, first: usize, done: usize, turns: usize, retries: usize) -> Tries {
     match first - done {
         0 if done < turns => Tries::None,
-        1 if done < turns => Tries::Failed,
+        failed if done < turns && failed <= retries => Tries::Failed,
         _ => Tries::Some(all / turns),
     }
 }
@@ -98,6 +108,9 @@ impl<'a> Search<'a> {
         let item = |set: &'a FaultSet| {
             let is_own = |it: &Experiment| it.includes(scenario) && (!is_size_fixed || it.nodes == set.nodes);
             let is_first = |it: &Experiment| is_own(it) && it.workload == workload.workload.name();
+            let is_classic = row.is_classic(self.space);
+            // A run that the budget has cut short counts for nothing.
+            let first = self.runs(is_first).filter(|it| !it.is_cut_short()).count();
             let done = self
                 .runs(is_first)
                 .filter(|it| it.is_conclusive() && it.reached(scenario))
@@ -114,13 +127,15 @@ impl<'a> Search<'a> {
                     false => scenario.to_string(),
                 },
                 is_workload: false,
+                is_classic,
                 is_done: done >= turns,
                 cost,
                 tries: tries(
                     self.runs(is_own).count(),
-                    self.runs(is_first).count(),
+                    first,
                     done,
                     turns,
+                    if is_classic { CLASSIC_RETRIES } else { 1 },
                 ),
                 scenario: Some(scenario),
                 workload,
@@ -145,9 +160,10 @@ impl<'a> Search<'a> {
             list: List::Scenarios,
             name: name.to_owned(),
             is_workload: true,
+            is_classic: false,
             is_done: done > 0,
             cost: if done > 0 { Duration::ZERO } else { cost },
-            tries: tries(runs.len(), runs.len(), done, 1),
+            tries: tries(runs.len(), runs.len(), done, 1, 1),
             scenario: workload.stress.map(|_| scenario),
             workload,
             set,

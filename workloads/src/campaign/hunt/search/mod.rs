@@ -22,6 +22,9 @@ pub(super) use lists::Item;
 /// How much faster than real time an idle guest is assumed to run.
 const IDLE_SPEEDUP: u32 = 100;
 
+/// The longest run that may start after the default budget has ended.
+pub(super) const OVERTIME: Duration = Duration::from_secs(3600);
+
 /// The state of the search.
 #[derive(Clone, Copy)]
 pub(super) struct Search<'a> {
@@ -32,6 +35,8 @@ pub(super) struct Search<'a> {
     left: Duration,
     /// Whether to keep trying the workloads and scenarios that would repeat an earlier finding.
     repeats_findings: bool,
+    /// Whether to choose only among the classic scenarios that are still owed.
+    only_classics: bool,
 }
 
 impl<'a> Search<'a> {
@@ -42,6 +47,16 @@ impl<'a> Search<'a> {
             past,
             left,
             repeats_findings: false,
+            only_classics: false,
+        }
+    }
+
+    /// The search after the default budget has ended.
+    pub(super) fn in_overtime(self) -> Self {
+        Self {
+            only_classics: true,
+            left: OVERTIME,
+            ..self
         }
     }
 
@@ -62,7 +77,11 @@ impl<'a> Search<'a> {
     /// Builds a candidate run for each entry of the lists, in the scheduler's order.
     fn scheduled(self) -> impl Iterator<Item = Experiment> {
         let (mut items, mut random) = (self.items(), self.random());
-        items.retain(Item::is_scheduled);
+        items.retain(if self.only_classics {
+            Item::is_owed
+        } else {
+            Item::is_scheduled
+        });
         let slots = Vec::from_iter(items.iter().map(Item::slot));
         let order = schedule::order(&slots, |list| self.spent(list));
         let queue = Vec::from_iter(order.into_iter().map(|place| items[place].clone()));

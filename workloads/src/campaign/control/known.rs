@@ -4,21 +4,17 @@
 //! fault or a file away, so this ends.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::stdin;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use nemesis::FaultPlan;
-use nix::sys::signal::{Signal, raise};
 
-use super::experiment::{Change, LiveRunner, Recipe};
-use super::{Attempts, Executor, Verdict, timeout_of};
-use crate::config::schedule::Schedule;
-use crate::config::{RunArgs, Settings, is_in_scope};
+use super::Controls;
+use crate::campaign::Verdict;
+use crate::campaign::experiment::{Change, Recipe};
+use crate::config::is_in_scope;
 use crate::finding::{Control, Trigger, fault_kind, includes, principal};
 use crate::record::results::Validity;
-use crate::runner::control::{Request, save};
+use crate::runner::control::KnownBugRequest;
 use crate::verdict::absence::{Observation, Outcome, Required};
 use crate::verdict::situation::Situation;
 use crate::workload::AnyWorkload;
@@ -28,55 +24,9 @@ const FREQUENT: u64 = 20;
 /// What an inconclusive control gets in its second and last attempt.
 const MORE_LOAD: Duration = Duration::from_secs(10);
 
-/// The helper process of the run with these arguments; see [`crate::runner::control`].
-pub(crate) fn serve(arguments: &[String]) -> Result<()> {
-    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
-    let Some(Ok(line)) = stdin().lines().next() else {
-        return Ok(());
-    };
-    let (request, attempts): (Request, _) = (serde_json::from_str(&line)?, Attempts::new()?);
-    std::thread::spawn(|| stdin().lines().next().map(|_| raise(Signal::SIGINT)));
-    let control =
-        run_controls(arguments, &request, &attempts).unwrap_or_else(|error| Control::Inconclusive {
-            reason: format!("the known bug may hide another: {error:#}"),
-        });
-    save(&request.folder, &control)
-}
-
-fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) -> Result<Control> {
-    let args = RunArgs::parse(arguments)?;
-    let config = Settings::new(&args)?;
-    let original = Recipe {
-        plan: match &config.plan {
-            Some((_, plan)) => plan.clone(),
-            None if request.is_complete => {
-                FaultPlan::from_json(&fs::read_to_string(request.folder.join("plan.json"))?)?
-            }
-            None => Schedule::of(&config)?.plan(config.time_limit),
-        },
-        nodes: config.nodes,
-        clients: config.concurrency,
-        keys: config.keys,
-        params: config.system.vary.chosen.clone(),
-        spare: args.spare.as_ref().map(ToString::to_string),
-    };
-    let original = original.lasting(
-        original
-            .length()
-            .max(config.time_limit)
-            .max(original.plan.calm_from().0),
-    );
-    let store = &request.folder.join("control");
-    fs::create_dir_all(store)?;
-    let runner = LiveRunner::new(
-        Executor {
-            attempts,
-            store,
-            deadline: None,
-        },
-        &config,
-        Vec::new(),
-    );
+pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Result<Control> {
+    let (config, attempts) = (controls_of.config, controls_of.attempts);
+    let original = controls_of.recipe(request.is_complete)?;
     let cluster = config
         .placement
         .spec(config.cluster, config.net, &config.system)?;
@@ -100,12 +50,7 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
         );
         let (change, blind_spot) = difference(&original, &recipe, &request.trigger);
         nemesis::say!("  a known bug may hide another, so the run is repeated {change}");
-        let run = |recipe: &Recipe| {
-            let mut settings = runner.configure(recipe, &store.join(format!("plan-{number}.json")))?;
-            // The user has confirmed the original's faults.
-            settings.placement.pods.yes |= settings.placement.pods.selector.is_some();
-            attempts.run(&settings.arguments(), store, timeout_of(&settings), |_| ())
-        };
+        let run = |recipe: &Recipe| controls_of.run(recipe, &number.to_string(), |_| ());
         let mut ran = run(&recipe)?;
         // A pass takes more operations after the last fault than a failure does.
         let is_unknown = ran
@@ -204,7 +149,7 @@ fn difference(original: &Recipe, control: &Recipe, trigger: &Trigger) -> (String
 }
 
 /// What the original reached, apart from the effects of the faults that were taken away.
-fn required(request: &Request, original: &Recipe, control: &Recipe) -> Required {
+fn required(request: &KnownBugRequest, original: &Recipe, control: &Recipe) -> Required {
     let is_kept = |(situation, count): &(&Situation, &u64)| match situation {
         Situation::Fault(family) => control.kinds().contains(fault_kind(family)),
         Situation::Overlap | Situation::Result { .. } => **count >= FREQUENT,

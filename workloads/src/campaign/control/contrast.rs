@@ -1,0 +1,67 @@
+//! Repeats a run without the faults or the addresses that may have caused its failure.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use checker::history::History;
+
+use super::Controls;
+use crate::analysis::{Conduct, audit_errors};
+use crate::campaign::Ran;
+use crate::cluster::is_link_fault;
+use crate::finding::{Blamed, Contrast};
+
+/// The control of a stall sends this multiple of the original's requests. They fall on other keys, so with the same
+/// number it could just miss a limit that one key of the original has reached.
+const MORE_REQUESTS: f64 = 1.25;
+/// It ends after this multiple of the original's load at the latest, since requests to a dead node fail faster than a
+/// slow store serves them.
+const MORE_TIME: u32 = 3;
+
+pub(super) fn run(controls: &Controls<'_>, blamed: Blamed) -> Result<Contrast> {
+    let (ran, failures) = match blamed {
+        Blamed::Faults => without_faults(controls)?,
+        Blamed::Addresses => with_same_addresses(controls)?,
+    };
+    let verdict = ran.verdict().describe(None);
+    let (folder, failures) = ran
+        .folder
+        .zip(failures)
+        .with_context(|| format!("it is {verdict}"))?;
+    let folder = folder.strip_prefix(controls.folder.canonicalize()?)?.to_owned();
+    Ok(Contrast::Finished { folder, failures })
+}
+
+fn history_of(run: &Path) -> Result<History> {
+    Ok(History::open(run.join("history.jsonl"), &Default::default())?)
+}
+
+/// Returns the control, and the errors that failed its audit.
+fn without_faults(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<String>>)> {
+    nemesis::say!("  the store may have reached a limit of its own, so the load is repeated without faults");
+    let history = history_of(controls.folder)?;
+    let load = Duration::from_millis(Conduct::of(&history).load_end_ns / 1_000_000 + 1);
+    let recipe = controls.recipe(false)?.without_faults(load * MORE_TIME);
+    let ran = controls.run(&recipe, "without-faults", |settings| {
+        settings.ops = Some((history.operations().len() as f64 * MORE_REQUESTS) as u64);
+        (settings.is_stall_control, settings.open_ended, settings.extend_to) = (true, false, None);
+    })?;
+    let history = ran.folder.as_deref().and_then(|it| history_of(it).ok());
+    Ok((ran, history.as_ref().and_then(audit_errors)))
+}
+
+/// Returns the control, and the signatures of its new bugs. Only link faults need the other addresses.
+fn with_same_addresses(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<String>>)> {
+    nemesis::say!(
+        "  the nodes had different addresses for each other, so the run is repeated without link faults"
+    );
+    let mut recipe = controls.recipe(false)?;
+    recipe.plan.steps.retain(|step| !is_link_fault(&step.fault));
+    let ran = controls.run(&recipe, "same-addresses", |_| ())?;
+    let signatures = ran.results.as_ref().map(|results| {
+        let new = results.findings.iter().filter(|it| it.known.is_none());
+        new.map(|it| it.signature.to_string()).collect()
+    });
+    Ok((ran, signatures))
+}

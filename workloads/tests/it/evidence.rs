@@ -1,0 +1,70 @@
+//! A finding needs evidence, and a pass needs a test.
+
+use std::path::Path;
+
+use crate::program::{folder, said, workloads};
+
+const JOURNAL: &str = "workloads/tests/mocks/journal.toml";
+
+/// Runs a command line that must exit with `code`, and returns its output.
+fn exits(dir: &Path, line: &str, code: i32) -> String {
+    let output = workloads(dir).args(line.split_whitespace()).output();
+    let (exit, out, errors) = said(&output.expect("starts"));
+    assert_eq!(exit, Some(code), "{line}: {out}{errors}");
+    out + &errors
+}
+
+/// Runs a variant with restarts and a short recovery limit, and checks that its folder gives the same verdict.
+fn restarted(variant: &str, code: i32) -> String {
+    let dir = folder();
+    let flags = "--nemesis kill-all --keys 2 --time-limit 4s --recovery 1s..3s --seed 1";
+    let out = exits(
+        dir.path(),
+        &format!("run --system {JOURNAL}:{variant} {flags}"),
+        code,
+    );
+    let run = dir.path().join("store/latest");
+    assert!(run.join("contrast.json").is_file(), "{out}");
+    exits(dir.path(), &format!("analyze {}", run.display()), code);
+    out
+}
+
+#[test]
+fn limit_that_a_control_also_reaches_is_no_finding() {
+    let out = restarted("small", 2);
+    assert!(out.contains("also fails in a control"), "{out}");
+}
+
+#[test]
+fn stall_that_needs_a_fault_is_a_finding_although_it_looks_like_a_quota() {
+    let out = restarted("stuck", 1);
+    assert!(out.contains("No recovery of set"), "{out}");
+}
+
+#[test]
+fn refused_write_that_appears_after_a_restart_is_found() {
+    let flags = "--workload write-once --nemesis kill-one --time-limit 8s --seed 1";
+    exits(
+        folder().path(),
+        &format!("run --system {JOURNAL}:keeps {flags}"),
+        1,
+    );
+}
+
+#[test]
+fn store_that_never_fails_over_does_not_pass() {
+    let flags = "--nemesis partition-leader --fault-duration 1s..2s --time-limit 8s --seed 1";
+    let out = exits(
+        folder().path(),
+        &format!("run --system {JOURNAL}:cluster {flags}"),
+        2,
+    );
+    assert!(out.contains("failover = false"), "{out}");
+}
+
+#[test]
+fn hunt_that_left_classic_scenarios_untried_does_not_pass() {
+    let line = format!("hunt --system {JOURNAL}:unsynced --runs 1 --except power-failure");
+    let out = exits(folder().path(), &line, 2);
+    assert!(out.contains("classic scenarios had no conclusive run"), "{out}");
+}

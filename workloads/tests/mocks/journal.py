@@ -1,0 +1,93 @@
+"""A store that keeps a journal on its first node. The other nodes forward to that one, and never replace it.
+
+    journal.py DATA MODE ADDRESS FIRST
+
+MODE is `sound`, or one of these:
+
+    small      correct, but rejects values above 30
+    stuck      rejects every write after a restart, in the words of a quota
+    keeps      refuses its fifth write after a restart, but leaves it in the journal
+    unsynced   never syncs
+"""
+
+import http.client
+import os
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+FOLDER, MODE, ADDRESS, FIRST = sys.argv[1:]
+PORT = 8000
+PATH = Path(FOLDER, "journal")
+HAS_RESTARTED = PATH.exists()
+journal = PATH.open("a")
+os.fsync(os.open(FOLDER, os.O_RDONLY))
+values = dict(line.split()[:2] for line in PATH.read_text(errors="replace").splitlines() if line.endswith(" ."))
+lock = threading.Lock()
+writes = 0
+
+
+def write(key, value):
+    global writes
+    writes += 1
+    if MODE == "small" and int(value) > 30:
+        return 422, "too large"
+    if MODE == "stuck" and HAS_RESTARTED:
+        return 429, "quota exceeded"
+    print(f"\n{key} {value} .", file=journal, flush=True)
+    if MODE != "unsynced":
+        os.fsync(journal.fileno())
+    if MODE == "keeps" and HAS_RESTARTED and writes == 5:
+        return 409, "not saved"
+    values[key] = value
+    return 200, "saved"
+
+
+def forward(path):
+    connection = http.client.HTTPConnection(FIRST, PORT, timeout=0.5)
+    try:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    except (OSError, http.client.HTTPException):
+        return 503, "no leader"
+    finally:
+        connection.close()
+
+
+def respond(path):
+    if path == "/role":
+        return 200, "leader" if ADDRESS == FIRST else "follower"
+    if ADDRESS != FIRST:
+        return forward(path)
+    key, _, value = path[1:].partition("/")
+    with lock:
+        if value:
+            return write(key, value)
+        return (200, values[key]) if key in values else (404, "absent")
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    wbufsize = -1
+
+    def do_GET(self):
+        status, text = respond(self.path)
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def handle_error(self, *_):
+        pass
+
+
+Server((ADDRESS, PORT), Handler).serve_forever()
