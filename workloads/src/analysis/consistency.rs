@@ -4,8 +4,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use checker::broker::QueuePromise;
 use checker::history::{Header, History};
 use checker::transactions::{AnomalyKind, ConsistencyModel};
-use checker::{Analysis, CheckOptions, ModelName};
-use checker::{Eventual, Visibility, check_convergence, check_visibility};
+use checker::{Analysis, CheckOptions, Eventual, ModelName, Visibility, check_convergence, check_visibility};
 
 use super::Conduct;
 use crate::system::ProgramCommand;
@@ -201,7 +200,11 @@ pub(crate) fn check(
     }
     let consistency = Consistency::of(history.header())?;
     let options = consistency.options(options.clone());
-    Ok(match consistency {
+    let has_proof = matches!(
+        consistency,
+        Consistency::Sequential | Consistency::Linearizable | Consistency::Transactions(_)
+    );
+    let analysis = match consistency {
         Consistency::Sequential => checker::sequential(history, &options)?,
         Consistency::Sessions(rule) => check_visibility(history, &options, &[rule])?.0,
         Consistency::Eventual(promise) => check_convergence(history, &options, promise)?.analysis,
@@ -215,7 +218,21 @@ pub(crate) fn check(
             let reported = Conduct::of(history).violated.and_then(|violated| violated.key());
             checker::check_key_first(history, &options, reported.as_ref())?
         }
-    })
+    };
+    if has_proof && matches!(analysis.verdict, checker::Verdict::Illegal(_)) {
+        let proof = checker::verify(
+            &serde_json::to_string(&analysis)?,
+            history,
+            &options,
+            checker::Required::Any,
+        );
+        if let Ok(checker::Proof::Wrong(fault)) = proof {
+            anyhow::bail!(
+                "Ordeal's verifier rejects the checker's counterexample ({fault}). This is a bug in Ordeal, not in the store: please report it with the history"
+            );
+        }
+    }
+    Ok(analysis)
 }
 
 #[cfg(test)]

@@ -138,6 +138,8 @@ pub(crate) enum Note {
     Isolation(Isolation),
     /// A node reached an assertion of its own for the first time, or failed it.
     Assertion(Assertion),
+    /// The messages of the assertions that nodes declared, and that none reached.
+    Unreached { assertions: Vec<String> },
     /// A node lost these files in a power failure.
     DiskLoss(DiskLoss),
     /// A node logged that it received a snapshot.
@@ -205,6 +207,13 @@ pub(crate) struct Assertion {
     pub(crate) location: Option<String>,
     /// The details of a failure, as JSON text.
     pub(crate) details: Option<String>,
+}
+
+impl Assertion {
+    /// Its message and details.
+    pub(crate) fn text(&self) -> String {
+        format!("{} {}", self.message, self.details.as_deref().unwrap_or_default())
+    }
 }
 
 /// Timings of the system, as measured by the runner.

@@ -35,6 +35,7 @@ mod recovery;
 mod restarts;
 pub(crate) mod revision_order;
 pub(crate) mod rule;
+mod self_checks;
 pub(crate) mod sessions;
 mod situations;
 mod summary;
@@ -63,6 +64,7 @@ pub(crate) use missing_commits::missing_commits;
 pub(crate) use numbers::{count, percent};
 pub(crate) use operations::is_mutation;
 pub(crate) use recovery::incidents;
+pub(crate) use self_checks::{FATAL_LOG, is_about_io, logged_failures};
 pub use summary::Conduct;
 pub(crate) use timeline::Timeline;
 
@@ -232,10 +234,17 @@ pub(crate) fn shortfalls(conduct: &Conduct, plan: &Plan) -> Vec<Doubt> {
 fn disruptions(conduct: &Conduct) -> Vec<Doubt> {
     let mut doubts = Vec::new();
     for (node, how) in conduct.killed_by_others() {
-        doubts.push(DoubtKind::KilledFromOutside.because(format!(
-            "{node} was killed ({how}), but not by Ordeal: it may have run out of memory. Check `dmesg`, then give it \
-             more memory or run fewer nodes"
-        )));
+        let advice = match how.contains("SIGKILL") || how == "exit code 137" {
+            true => {
+                "it may have run out of memory. Check `dmesg`, then give it more memory or run fewer nodes"
+            }
+            false => "check its log, and whether something else signals it. Then repeat the run",
+        };
+        let verb = if how == "exit code 0" { "stopped" } else { "killed" };
+        doubts.push(
+            DoubtKind::KilledFromOutside
+                .because(format!("{node} was {verb} ({how}), but not by Ordeal: {advice}")),
+        );
     }
     if let Some(why) = &conduct.cut_short {
         doubts.push(DoubtKind::CutShort.because(format!("the run was cut short: {why}")));

@@ -1,7 +1,5 @@
 //! Findings beyond the checker: failed assertions, crashed nodes, diverged replicas, lost data and failure to recover.
 
-use std::collections::BTreeSet;
-
 use checker::history::{History, Nanos, Operation, Outcome};
 use nemesis::Record;
 
@@ -13,7 +11,7 @@ use super::liveness::Baseline;
 use super::summary::Conduct;
 use super::{liveness, revision_order};
 use crate::cluster::divergences;
-use crate::finding::{Death, Finding, IncidentKind, Signature};
+use crate::finding::{Death, Finding, IncidentKind};
 use crate::system::is_lost;
 use crate::verdict::Doubt;
 
@@ -38,7 +36,7 @@ pub(crate) fn incidents(
             Entry::Note(Note::TwoLeaders(rivals)) => rivals.incident(),
             _ => None,
         });
-    let all = failed_assertions(history)
+    let all = super::self_checks::failed_assertions(history, conduct)
         .chain(two_leaders)
         .chain(crashes)
         .chain(diverged);
@@ -52,31 +50,6 @@ pub(crate) fn incidents(
         all.chain(others.into_iter().flatten()).chain(stalls).collect(),
         doubt,
     )
-}
-
-/// The first failure of each assertion.
-fn failed_assertions(history: &History) -> impl Iterator<Item = Incident> {
-    let mut seen = BTreeSet::new();
-    history.nemesis_events().iter().filter_map(move |event| {
-        let Entry::Note(Note::Assertion(assertion)) = Entry::of(event) else {
-            return None;
-        };
-        let (node, message) = (assertion.node, assertion.message);
-        if !assertion.failed || !seen.insert(message.clone()) {
-            return None;
-        }
-        let mut sentence = format!("{node} failed the assertion \"{message}\"");
-        sentence.extend(assertion.location.map(|location| format!(" at {location}")));
-        sentence.extend(assertion.details.map(|details| format!(", with {details}")));
-        let facts = vec![(event.time, sentence.clone())];
-        let headline = format!("An assertion failed on {node}");
-        let mut identity = Finding::from(Signature::of_assertion(&message));
-        identity.messages.push(message);
-        Some(Incident {
-            identity: Some(identity),
-            ..Incident::new(IncidentKind::Assertion, headline, sentence, facts)
-        })
-    })
 }
 
 fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) -> Incident {
@@ -122,6 +95,10 @@ fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding
     // so that those signatures still match.
     let released = error.or(last.filter(|_| !was_signalled)).unwrap_or(status);
     finding.messages.push(released.to_owned());
+    if finding.signature.is_vague() {
+        // The user must be able to accept it by words of their own choice.
+        finding.messages.push(quote.to_owned());
+    }
     finding.messages.dedup();
     finding
 }

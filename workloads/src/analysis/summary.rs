@@ -15,6 +15,7 @@ use super::faults::{FaultLog, FaultRecord};
 use super::operations::mutates;
 use super::{FINAL, LOAD};
 use crate::cluster::ReplicaState;
+use crate::finding::Death;
 use crate::record::notation::IS_WRITE;
 use crate::record::recorder::REQUEST;
 use crate::system::is_write;
@@ -65,6 +66,9 @@ pub struct Conduct {
     pub member_changes: u64,
     /// The nodes that exited unexpectedly, with their exit statuses.
     pub crashes: Vec<(String, String)>,
+    /// Those of them that logged no failure. With exit code 0, that is how a node obeys a signal.
+    #[serde(skip)]
+    pub quiet_exits: BTreeSet<String>,
     /// Other things that went wrong with the nemesis.
     pub troubles: Vec<String>,
     /// Why the run ended before its time limit: an interruption or an error.
@@ -107,21 +111,30 @@ impl Conduct {
         reader.finish(history)
     }
 
-    /// Nodes that got a SIGKILL that Ordeal did not send. That is usually the kernel's OOM killer, and is no evidence
+    /// Nodes that got a signal to stop that Ordeal did not send, as from the kernel's OOM killer. That is no evidence
     /// against the system.
     pub(crate) fn killed_by_others(&self) -> impl Iterator<Item = &(String, String)> {
-        self.crashes.iter().filter(|(_, how)| is_kill(how))
+        self.crashes.iter().filter(|it| self.was_stopped(it))
     }
 
     /// Nodes that crashed, with their exit statuses.
     pub(crate) fn died_by_themselves(&self) -> impl Iterator<Item = &(String, String)> {
-        self.crashes.iter().filter(|(_, how)| !is_kill(how))
+        self.crashes.iter().filter(|it| !self.was_stopped(it))
     }
-}
 
-/// Whether an exit status means SIGKILL, as the OS reports it or as shells and containers do.
-fn is_kill(how: &str) -> bool {
-    how.contains("SIGKILL") || how == "exit code 137"
+    fn was_stopped(&self, (node, how): &(String, String)) -> bool {
+        // Shells and containers report a signal as 128 plus its number.
+        let signals = [
+            ("SIGHUP", 129),
+            ("SIGINT", 130),
+            ("SIGKILL", 137),
+            ("SIGTERM", 143),
+        ];
+        signals
+            .iter()
+            .any(|(name, code)| how.contains(name) || *how == format!("exit code {code}"))
+            || how == "exit code 0" && self.quiet_exits.contains(node)
+    }
 }
 
 /// Whether an operation writes a value.
@@ -177,6 +190,11 @@ impl Reader {
 
     fn read(&mut self, event: &Event) {
         let (at, entry) = (event.time, Entry::of(event));
+        if let Entry::Record(Record::Crashed { node, .. }) = &entry {
+            let death = serde_json::from_value::<Death>(event.value.to_json()["death"].take());
+            (self.conduct.quiet_exits)
+                .extend((!death.is_ok_and(|it| it.is_failure())).then(|| node.to_string()));
+        }
         if let Some(fault) = self.faults.read(at, &entry) {
             let ended = fault.record.to_ns.is_some();
             if ended && !fault.effect.processes.is_empty() {
@@ -244,8 +262,11 @@ impl Reader {
             }
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
             Note::Begin {} | Note::Triggered { .. } | Note::Isolation(_) | Note::Measured(_) => {}
-            Note::Assertion(_) | Note::DiskLoss(_) | Note::SnapshotTransfer { .. } | Note::Starved { .. } => {
-            }
+            Note::Assertion(_)
+            | Note::Unreached { .. }
+            | Note::DiskLoss(_)
+            | Note::SnapshotTransfer { .. }
+            | Note::Starved { .. } => {}
             Note::Exercise(_)
             | Note::TwoLeaders(_)
             | Note::Incomplete { .. }

@@ -72,6 +72,14 @@ impl Death {
         }
     }
 
+    /// Whether the process said that it failed, and not just that it was told to stop.
+    pub(crate) fn is_failure(&self) -> bool {
+        let line = self.fatal.as_deref().unwrap_or_default().to_lowercase();
+        let has = |words: &[&str]| words.iter().any(|word| line.contains(word));
+        (has(&DEADLY) || has(&FAILURES) || has(&["error"]))
+            && !has(&["signal", "sigterm", "terminating", "interrupt"])
+    }
+
     /// Makes the signature of `former` match this death too.
     pub(crate) fn formerly(mut self, former: Self) -> Self {
         if self.former.is_none() && self != former {

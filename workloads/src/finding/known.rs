@@ -8,7 +8,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::words::{is_variable, named_file, tokens};
-use super::{ANY, Finding, Signature, fault_kind, file_pattern};
+use super::{ANY, Finding, IncidentKind, Signature, fault_kind, file_pattern};
 
 const NO_REASON: &str = "a known bug requires a reason, such as the address of its report";
 /// What a signature can start with. A cycle or a missing order may also end in `-process` or `-realtime`.
@@ -31,6 +31,12 @@ pub(crate) struct KnownBug {
     pub(crate) signature: Signature,
     #[serde(deserialize_with = "reason")]
     pub(crate) reason: String,
+}
+
+impl KnownBug {
+    pub(super) fn accepts(&self, finding: &Finding) -> bool {
+        !self.signature.is_vague() && finding.fits(&self.signature)
+    }
 }
 
 fn reason<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
@@ -129,7 +135,19 @@ fn covered(bug: &Signature, findings: &[Finding]) -> Option<String> {
 
 fn notes(known: &[KnownBug], findings: &[Finding], if_unseen: &str) -> Vec<String> {
     let sentence = |KnownBug { signature, reason }: &KnownBug| {
-        if !findings.iter().any(|finding| finding.fits(signature)) {
+        let is_unmatched = signature.is_vague() || !findings.iter().any(|finding| finding.fits(signature));
+        if signature.lacks_reason() && is_unmatched {
+            let crashes = findings.iter().map(|it| it.signature.symptom());
+            let new = crashes.filter(|it| it.what == IncidentKind::Crash.name() && !it.is_vague());
+            let advice = new
+                .map(|it| format!(" If this run's crash is that bug, use `{it}`"))
+                .next();
+            return Some(format!(
+                "Known bug `{signature}` is refused, because different crashes share those words.{}",
+                advice.unwrap_or_default()
+            ));
+        }
+        if is_unmatched {
             return Some(format!("Known bug not seen: {signature} ({reason}){if_unseen}"));
         }
         let faults = signature
@@ -150,7 +168,21 @@ fn notes(known: &[KnownBug], findings: &[Finding], if_unseen: &str) -> Vec<Strin
             .then(|| format!("Known bug `{signature}` is matched with {}", widened.join(", ")))
     };
     let broad = known.iter().filter_map(|bug| covered(&bug.signature, findings));
-    known.iter().filter_map(sentence).chain(broad).collect()
+    let vague = findings
+        .iter()
+        .find(|it| it.known.is_none() && it.signature.is_vague());
+    let vague = vague.map(|it| {
+        format!(
+            "`{}` gives no reason, so it accepts nothing as a known bug. Replace its words with some from the quoted log line",
+            it.signature.symptom()
+        )
+    });
+    known
+        .iter()
+        .filter_map(sentence)
+        .chain(broad)
+        .chain(vague)
+        .collect()
 }
 
 /// What a run must lack for a known bug not to show.
@@ -163,12 +195,12 @@ pub(crate) struct Trigger {
 impl Trigger {
     /// `None` if the finding is new or needs no fault. If its known bug does not say, the nearest faults are suspected.
     pub(crate) fn of(finding: &Finding, known: &[KnownBug]) -> Option<Self> {
-        let bug = &known.iter().find(|bug| finding.fits(&bug.signature))?.signature;
+        let bug = &known.iter().find(|bug| bug.accepts(finding))?.signature;
         let needs = bug.needs.as_ref().or(finding.signature.needs.as_ref());
         let faults = needs.unwrap_or(&finding.circumstances.nearest_faults);
         // The other sequences of an exercise are checked in any case.
-        let is_isolated = finding.signature.what == super::IncidentKind::StateDiffers.name()
-            && finding.signature.frame.is_some();
+        let is_isolated =
+            finding.signature.what == IncidentKind::StateDiffers.name() && finding.signature.frame.is_some();
         (!faults.is_empty() && !is_isolated).then(|| Self {
             faults: faults.iter().map(|it| fault_kind(it).to_owned()).collect(),
             file: bug.file.as_deref().map(file_pattern),

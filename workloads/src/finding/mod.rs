@@ -6,7 +6,7 @@
 //!   there are the [`Circumstances`] of a finding.
 //! - Two symptoms are one bug only if experiments made them come and go together. A known bug accepts only the symptoms
 //!   that it lists.
-//! - A signature that a release printed still fits its bug.
+//! - A signature that a release printed still fits its bug, unless it fits any crash of a runtime.
 
 mod backtrace;
 mod contrast;
@@ -14,6 +14,7 @@ mod control;
 mod death;
 mod incident;
 mod known;
+mod runtime;
 mod signature;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ pub(crate) use control::Control;
 pub(crate) use death::{Death, EARLIER_ERROR};
 pub(crate) use incident::IncidentKind;
 pub(crate) use known::{KnownBug, Trigger, unseen, unseen_in_run, validate};
+pub(crate) use runtime::with_reasons_joined;
 pub(crate) use signature::{ANY, Signature, fault_kind, includes, weaker};
 pub(crate) use words::file_pattern;
 use words::{constant_words, named_file, tokens};
@@ -201,7 +203,7 @@ impl Finding {
 
     /// Marks the finding as known if it fits one of these bugs.
     pub(crate) fn accept(&mut self, known: &[KnownBug]) {
-        let bug = known.iter().find(|bug| self.fits(&bug.signature));
+        let bug = known.iter().find(|bug| bug.accepts(self));
         self.known = bug.map(|bug| bug.reason.clone());
     }
 }

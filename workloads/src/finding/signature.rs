@@ -138,6 +138,18 @@ impl Signature {
         (symptoms.iter()).min_by_key(|it| (it.what != LOST_WRITE, &it.what, &it.line))
     }
 
+    /// Whether it is a crash whose words give no reason, such as an exit status or a runtime's closing line.
+    pub(super) fn lacks_reason(&self) -> bool {
+        let mut anomalies = self.what.split('|');
+        anomalies.any(|it| it == IncidentKind::Crash.name() || it == ANY)
+            && self.line.as_deref().is_some_and(super::runtime::gives_no_reason)
+    }
+
+    /// Whether it has neither a reason nor a location, so that different crashes share it.
+    pub(crate) fn is_vague(&self) -> bool {
+        self.frame.is_none() && self.lacks_reason()
+    }
+
     /// Whether a run shows it only by waiting for the recovery limit.
     pub(crate) fn is_stall(&self) -> bool {
         self.what == IncidentKind::NoRecovery.name()

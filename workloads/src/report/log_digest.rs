@@ -126,11 +126,20 @@ impl LogDigest {
         quotes.collect()
     }
 
+    /// The lines of a log, each with the time at which the log had reached it.
+    pub(crate) fn timed_lines(
+        log: impl Read + Seek,
+        sizes: &[(i64, u64)],
+    ) -> impl Iterator<Item = (Option<i64>, String)> {
+        let lines = lines(log).into_iter().flatten().map_while(Result::ok);
+        lines.map(|(end, line)| (reached(sizes, end), line))
+    }
+
     /// The worst exception of a log that no handler is known to have caught. Much faster than [`Self::read`].
     pub(crate) fn unhandled(log: impl Read + Seek, sizes: &[(i64, u64)]) -> Option<Exception> {
         let mut exceptions = Exceptions::default();
-        for (end, line) in lines(log).ok()?.map_while(Result::ok) {
-            exceptions.read(reached(sizes, end), &line);
+        for (at, line) in Self::timed_lines(log, sizes) {
+            exceptions.read(at, &line);
         }
         exceptions.finish().into_iter().find(|it| match it.handling {
             _ if it.at_ns == Some(i64::MAX) => false,

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use crate::analysis::{Assertion, Note};
+use crate::analysis::{Assertion, Note, is_about_io};
 use crate::cluster::assertion_files;
 use crate::record::recorder::Recorder;
 use crate::secrets::redact;
@@ -43,6 +43,8 @@ struct State {
     files: BTreeMap<(String, PathBuf), Tail>,
     /// The node, message and result of each recorded assertion, to drop the duplicates that a restarted node reports.
     recorded: BTreeSet<(String, String, bool)>,
+    /// The messages of the assertions that a test should reach.
+    declared: BTreeSet<String>,
     /// The first node whose assertion failed.
     failed: Option<String>,
 }
@@ -81,11 +83,13 @@ impl Assertions {
         }
         for ((node, _), tail) in &mut state.files {
             let lines = tail.lines().unwrap_or_default();
+            state.declared.extend(declared_in(&lines));
             for assertion in assertions_in(node, &lines) {
                 if !(state.recorded).insert((node.clone(), assertion.message.clone(), assertion.failed)) {
                     continue;
                 }
-                let failed = assertion.failed;
+                // One about I/O may only report a disk fault, which the analysis decides.
+                let failed = assertion.failed && !is_about_io(&assertion.text());
                 Note::Assertion(assertion).record(&self.recorder, "assertion");
                 if let Some(stop) = self.stop.as_ref().filter(|_| failed) {
                     state.failed.get_or_insert_with(|| node.clone());
@@ -99,7 +103,16 @@ impl Assertions {
     pub(super) fn finish(&self) {
         self.state.lock().files.clear();
         self.read();
-        *self.state.lock() = State::default();
+        let State {
+            mut declared,
+            recorded,
+            ..
+        } = std::mem::take(&mut *self.state.lock());
+        declared.retain(|message| !recorded.iter().any(|it| it.1 == *message));
+        if !declared.is_empty() {
+            let assertions = declared.into_iter().collect();
+            Note::Unreached { assertions }.record(&self.recorder, "unreached");
+        }
     }
 
     /// Why the load was stopped, if an assertion failed.
@@ -113,6 +126,18 @@ fn assertions_in(node: &str, lines: &[u8]) -> Vec<Assertion> {
     let text = String::from_utf8_lossy(lines);
     let objects = text.lines().flat_map(objects_in);
     objects.filter_map(|object| parse(node, &object)).collect()
+}
+
+/// The messages of the assertions in these lines that a test should reach.
+fn declared_in(lines: &[u8]) -> Vec<String> {
+    let text = String::from_utf8_lossy(lines);
+    let message = |object: Value| {
+        let assert = object
+            .get("antithesis_assert")
+            .filter(|it| it["must_hit"] == true)?;
+        Some(assert["message"].as_str()?.to_owned())
+    };
+    text.lines().flat_map(objects_in).filter_map(message).collect()
 }
 
 /// Parses a line as a JSON object. If two processes have written to the line, returns its intact assertions.

@@ -7,9 +7,8 @@ use std::path::Path;
 use checker::history::Nanos;
 use nemesis::fault::node::EndStatus;
 use nemesis::os::node_log::RESTART_LINE;
-use regex_lite::Regex;
 
-use crate::finding::{Death, EARLIER_ERROR};
+use crate::finding::{Death, EARLIER_ERROR, with_reasons_joined};
 use crate::report::{FAILURES, LogDigest, LogExcerpt, Moments, SURVIVED, log_ending};
 use crate::secrets::redact;
 
@@ -63,7 +62,7 @@ impl ExitLog {
     }
 
     fn of(log: &str) -> Option<Self> {
-        let own = &plain_python(&redact(log.rsplit(RESTART_LINE).next()?.trim()));
+        let own = &with_reasons_joined(&redact(log.rsplit(RESTART_LINE).next()?.trim()));
         let moments = Moments {
             crashed: Some(Nanos(0)),
             ..Moments::default()
@@ -196,31 +195,10 @@ fn is_killed(status: Option<EndStatus>) -> bool {
     matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT)
 }
 
-/// A log without the borders of Python's exception groups, and without the exceptions of its exit after an uncaught one.
-fn plain_python(log: &str) -> String {
-    let replace = |text: &str, pattern, by| {
-        Regex::new(pattern)
-            .expect("a valid pattern")
-            .replace_all(text, by)
-            .into_owned()
-    };
-    let mut log = log.to_owned();
-    if log.contains("in <module>\n") {
-        log = replace(
-            &log,
-            r"(in <module>\n(?: .*\n)*\S.*)(?:\nException (?:ignored|in thread).*(?:\nTraceback.*)?(?:\n .*)*\n\S.*)+$",
-            "$1",
-        );
-    }
-    if log.contains("+ Exception Group Traceback") {
-        log = replace(&log, r"(?m)^ +\| |\n +\+-.*", "");
-    }
-    log
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::finding::Finding;
 
     fn after_restart(text: &str) -> ExitLog {
         ExitLog::of(&format!(
@@ -300,6 +278,60 @@ mod tests {
         }
         let death = after_restart("ERROR client hung up").death(Some(EndStatus::Signaled(11)));
         assert_eq!(death.finding("SIGSEGV").signature.to_string(), "crash: SIGSEGV");
+    }
+
+    /// What runtimes print when they die for a REASON.
+    const REPORTS: [&str; 8] = [
+        "/db.js:2\nfail();\n^\n\nError: REASON\n    at replay (/db.js:2:27)\n\nNode.js v20.20.2",
+        "terminate called after throwing an instance of 'std::runtime_error'\n  what():  REASON",
+        "Error: cannot open the store\n\nCaused by:\n    0: recovery failed\n    1: REASON",
+        "Kernel pid terminated (application_controller) ({start_failure,db,{shutdown,\"REASON\"}})\n\n\
+         Crash dump is being written to: erl_crash.dump...done",
+        "#\n# A fatal error has been detected by the Java Runtime Environment:\n#\n#  SIGSEGV (0xb) at pc=0x7f\n#\n\
+         # Problematic frame:\n# C  [libdb.so+0x12]  REASON+0x3\n#\n# If you would like to submit a bug report, visit:\n#",
+        "Traceback (most recent call last):\n  File \"s.py\", line 3, in load\nValueError: REASON\n\n\
+         The above exception was the direct cause of the following exception:\n\n\
+         Traceback (most recent call last):\n  File \"s.py\", line 9, in <module>\nRuntimeError: cannot start",
+        "FATAL cannot start:\n  REASON",
+        "REASON\nexit status 1",
+    ];
+
+    fn crash(text: &str) -> Finding {
+        after_restart(text)
+            .death(Some(EndStatus::Exited(1)))
+            .finding("exit code 1")
+    }
+
+    fn accepts(signature: &str, mut finding: Finding) -> bool {
+        finding.accept(&[format!("{signature}=known").parse().expect("a known bug")]);
+        finding.known.is_some()
+    }
+
+    #[test]
+    fn accepting_one_crash_of_a_runtime_accepts_no_other() {
+        for report in REPORTS {
+            let [first, second] =
+                ["gap in the log", "bad checksum"].map(|it| crash(&report.replace("REASON", it)));
+            let signature = first.signature.to_string();
+            assert!(accepts(&signature, first), "{signature}: {report}");
+            assert!(!accepts(&signature, second), "{signature}: {report}");
+        }
+    }
+
+    #[test]
+    fn signature_without_a_reason_is_refused_with_the_new_one() {
+        assert!(!accepts("crash: exit code N", crash("")));
+        assert!(accepts("crash", crash("")));
+        for (report, old) in REPORTS.iter().zip([
+            "crash: Node js *",
+            "crash: terminate called after throwing an instance of std runtime_error",
+        ]) {
+            let finding = crash(&report.replace("REASON", "gap in the log"));
+            assert!(!accepts(old, finding.clone()), "{old}");
+            let known = [format!("{old}=known").parse().expect("a known bug")];
+            let notes = crate::finding::unseen(&known, std::slice::from_ref(&finding)).concat();
+            assert!(notes.contains(&format!("use `{}`", finding.signature)), "{notes}");
+        }
     }
 
     #[test]

@@ -7,8 +7,8 @@ use super::analyze::{self, RunMetadata};
 use super::{GREATEST_RATE, Run};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::{
-    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, HAS_CONTROLS, LOAD, Minimum, OPERATORS, OWN_NODES, Plan,
-    consistency, revision_order, sessions,
+    DEPENDENCIES, FATAL_LOG, FEWEST_OPERATIONS, FINAL, HAS_CONTROLS, LOAD, Minimum, OPERATORS, OWN_NODES,
+    Plan, consistency, revision_order, sessions,
 };
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::storm;
@@ -72,6 +72,9 @@ impl Run<'_> {
             (header.other).insert(analyze::DIFFERENT_ADDRESSES.to_owned(), true.into());
         }
         (header.other).insert(HAS_CONTROLS.to_owned(), config.placement.starts_cluster().into());
+        if !config.system.fatal_log.is_empty() {
+            (header.other).insert(FATAL_LOG.to_owned(), config.system.fatal_log.clone().into());
+        }
         if config.system.retention {
             (header.other).insert(checker::RETENTION.to_owned(), true.into());
         }

@@ -12,10 +12,11 @@ use nemesis::Record;
 use tokio::task::JoinHandle;
 
 use super::log_tail::LogTail;
-use crate::analysis::{Conduct, Entry, Note, Timeline};
+use crate::analysis::{Conduct, Entry, Incident, Note, Timeline, logged_failures};
 use crate::record::recorder::Recorder;
 use crate::report::{LogDigest, Moments};
 use crate::simulation::idle;
+use std::collections::BTreeSet;
 
 const LOG: &str = "node.log";
 /// The file that dates the lines without a timestamp. Each line has a time in nanoseconds, and the log's size then.
@@ -74,6 +75,32 @@ pub(super) fn sizes(folder: &Path) -> Vec<(i64, u64)> {
     };
     let text = fs::read_to_string(folder.join(SIZES)).unwrap_or_default();
     text.lines().filter_map(parse).collect()
+}
+
+/// The failed checks in the nodes' logs, one for each signature. A line that `others` already quote is left out.
+pub(super) fn failed_checks(
+    dir: &Path,
+    history: &History,
+    conduct: &Conduct,
+    others: &[Incident],
+) -> Vec<Incident> {
+    let mut incidents = Vec::new();
+    for node in &history.header().nodes {
+        let sizes = sizes(&dir.join(node));
+        if let Ok(log) = File::open(dir.join(node).join(LOG)) {
+            let time = |at: Option<i64>| Nanos(at.map_or(conduct.end_ns, |at| conduct.end_ns.min(at as u64)));
+            let lines = LogDigest::timed_lines(log, &sizes).map(|(at, line)| (time(at), line));
+            incidents.extend(logged_failures(history, conduct, node, lines));
+        }
+    }
+    let quoted = Vec::from_iter(others.iter().flat_map(|it| it.occurrence().messages));
+    let mut seen = BTreeSet::new();
+    incidents.retain(|it| {
+        let finding = it.occurrence();
+        !finding.messages.iter().any(|line| quoted.contains(line))
+            && seen.insert(finding.signature.to_string())
+    });
+    incidents
 }
 
 /// A note on the worst exception that a node logged, for a run without a finding.

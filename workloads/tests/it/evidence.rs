@@ -68,3 +68,17 @@ fn hunt_that_left_classic_scenarios_untried_does_not_pass() {
     let out = exits(folder().path(), &line, 2);
     assert!(out.contains("classic scenarios had no conclusive run"), "{out}");
 }
+
+#[test]
+fn data_race_is_a_finding_although_the_node_lives_on() {
+    let line = format!("run --system {JOURNAL}:racy --nemesis none --time-limit 2s");
+    let out = exits(folder().path(), &line, 1);
+    assert!(out.contains("assertion at main.put: DATA RACE"), "{out}");
+}
+
+#[test]
+fn signal_from_outside_is_no_crash() {
+    let line = format!("run --system {JOURNAL}:stopped --nemesis none --time-limit 5s");
+    let out = exits(folder().path(), &line, 2);
+    assert!(out.contains("but not by Ordeal"), "{out}");
+}

@@ -254,9 +254,10 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
     };
     // Like the Go and Rust SDKs, each start truncates the file. Only the second start fails.
     let script = format!(
-        "echo >> starts; echo '{}' > $ANTITHESIS_SDK_LOCAL_OUTPUT\n\
+        "echo >> starts; echo '{}\n{}' > $ANTITHESIS_SDK_LOCAL_OUTPUT\n\
          [ $(wc -l < starts) != 2 ] || echo '{}' >> $ANTITHESIS_SDK_LOCAL_OUTPUT",
         assertion("it starts", true),
+        json!({"antithesis_assert": {"assert_type": "sometimes", "hit": false, "must_hit": true, "message": "it compacts"}}),
         assertion("the log is whole", false),
     );
     let dir = folder();
@@ -272,6 +273,12 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
     let result = summary(&out);
     assert_eq!(result["finding"]["anomaly"], "assertion", "{text}");
     assert_eq!(result["behaviours"]["assertion"], 2, "{text}");
+    assert!(
+        result["reach"]
+            .to_string()
+            .contains(r#""missed":["it compacts"]"#),
+        "{result}"
+    );
 
     let flags = "--workload register --nodes 1 --concurrency 4 --rate 60 --nemesis kill-one --time-limit 6s --keep-going";
     let text = exits(dir.path(), &format!("run --system {system} {flags}"), 1);

@@ -8,10 +8,13 @@ MODE is `sound`, or one of these:
     stuck      rejects every write after a restart, in the words of a quota
     keeps      refuses its fifth write after a restart, but leaves it in the journal
     unsynced   never syncs
+    racy       logs a data race, and lives on
+    stopped    gets SIGTERM at its twentieth write
 """
 
 import http.client
 import os
+import signal
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -31,6 +34,10 @@ writes = 0
 def write(key, value):
     global writes
     writes += 1
+    if MODE == "racy" and writes == 5:
+        print("WARNING: DATA RACE\nWrite at 0x1 by goroutine 7:\n  main.put()\n==================", flush=True)
+    if MODE == "stopped" and writes == 20:
+        os.kill(os.getpid(), signal.SIGTERM)
     if MODE == "small" and int(value) > 30:
         return 422, "too large"
     if MODE == "stuck" and HAS_RESTARTED:

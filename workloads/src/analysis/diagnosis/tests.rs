@@ -165,7 +165,13 @@ fn failed_start_follows_the_fault_that_stopped_its_node() {
     let nearest_faults = |run: &mut Run| {
         let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
         let (conduct, coverage) = (Conduct::of(&history), Coverage::of(&history));
-        let (incidents, _) = incidents(&history, &conduct, &coverage, crate::analysis::Baseline::SameRequest, |_| None);
+        let (incidents, _) = incidents(
+            &history,
+            &conduct,
+            &coverage,
+            crate::analysis::Baseline::SameRequest,
+            |_| None,
+        );
         let checked = crate::analysis::findings::CheckedRun {
             history: &history,
             analysis: None,

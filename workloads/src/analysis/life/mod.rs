@@ -24,8 +24,10 @@ use self::story::{Facts, Story};
 use self::subject::{Subject, end};
 use super::events::Role;
 use super::failovers::Ownership;
+use super::liveness::NEEDS_REPAIR;
 use super::operations::describe;
 use super::summary::Conduct;
+use crate::finding::{fault_kind, includes};
 use crate::record::disks::{DiskRecord, Period, RING_MB};
 use crate::record::traffic::Packet;
 
@@ -98,6 +100,7 @@ fn follow(
         reader,
         is_one_group: is_one_group(history, &conduct, span.1),
         new_leaders: &new_leaders(&conduct, nodes, span),
+        disturbances: &disturbances(&conduct, span),
     };
     let (story, sentence) = facts.story().unzip();
     Ok(Life {
@@ -157,4 +160,17 @@ fn new_leaders(conduct: &Conduct, nodes: &[String], (from, to): (Nanos, Nanos)) 
         }
     }
     leaders
+}
+
+/// Describes each fault between `from` and `to` that restarted a node or changed its files.
+fn disturbances(conduct: &Conduct, (from, to): (Nanos, Nanos)) -> Vec<String> {
+    let faults = conduct.faults.iter().filter(|it| {
+        let kind = fault_kind(&it.family);
+        it.applied
+            && (from.0..=to.0).contains(&it.from_ns)
+            && (includes(kind, "kill") || NEEDS_REPAIR.contains(&kind))
+    });
+    faults
+        .map(|it| format!("{} at {} ({})", it.family, Nanos(it.from_ns), it.description))
+        .collect()
 }

@@ -31,17 +31,26 @@ pub(super) struct Facts<'a> {
     pub(super) is_one_group: bool,
     /// The nodes that were seen to become the leader between the write and the read.
     pub(super) new_leaders: &'a [(Nanos, usize)],
+    /// The restarts and the damage between the write and the read.
+    pub(super) disturbances: &'a [String],
 }
 
 impl Facts<'_> {
     /// Returns the first story that fits, with a sentence that explains it and says which part of the store to inspect.
+    /// After a restart or damage, the copies do not show that.
     pub(super) fn story(&self) -> Option<(Story, String)> {
         let (story, fact, code) = (self.too_few_copies())
             .or_else(|| self.cas_had_too_few_copies())
             .or_else(|| self.reader_had_copy())
             .or_else(|| self.copies_erased())
             .or_else(|| self.reader_lacked_copy())?;
-        Some((story, format!("{fact}. Look at {code}")))
+        Some(match self.disturbances {
+            [] => (story, format!("{fact}. Look at {code}")),
+            faults => (
+                story,
+                format!("{fact}. These faults came between: {}", faults.join("; ")),
+            ),
+        })
     }
 
     fn too_few_copies(&self) -> Option<(Story, &'static str, String)> {

@@ -57,6 +57,10 @@ impl Behaviours {
         self.0.iter().map(|(kind, texts)| (*kind, texts.len())).collect()
     }
 
+    pub(super) fn assertions(&self) -> impl Iterator<Item = &String> {
+        self.0.get(&Kind::Assertion).into_iter().flatten()
+    }
+
     pub(super) fn count(&self) -> usize {
         self.0.values().map(BTreeSet::len).sum()
     }
@@ -92,6 +96,9 @@ impl Behaviours {
 pub(super) struct Observation {
     /// The behaviours that no earlier run had.
     pub(super) new: Behaviours,
+    /// The assertions that the nodes declared, and did not reach.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) unreached: BTreeSet<String>,
     /// How many faults of each family took effect.
     pub(super) faults: BTreeMap<String, usize>,
     /// Empty in the journal of a release that did not record them.
@@ -195,6 +202,7 @@ impl Observation {
                 Entry::Note(Note::Assertion(assertion)) => {
                     self.new.insert(Kind::Assertion, assertion.message);
                 }
+                Entry::Note(Note::Unreached { assertions }) => self.unreached.extend(assertions),
                 Entry::Note(Note::Isolation(isolation)) => match isolation.failover_ms {
                     // Ignore a failover during a graceful fault, because it may be a voluntary handover. The fault is
                     // still in `graceful` here, since a run records the isolation before undoing it.

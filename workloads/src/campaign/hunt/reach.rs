@@ -6,14 +6,13 @@ use nemesis::fault::Event;
 use nemesis::{Ability, FaultKind, FaultSpec, Target};
 use serde::Serialize;
 
-use super::avoid;
 use super::experiment::Entry;
 use super::faults::target;
 use super::load::Style;
 use super::schedule::List;
 use super::search::Item;
 use super::space::Space;
-use super::{vary, walks};
+use super::{avoid, vary, walks};
 use crate::analysis::count;
 use crate::config::hold::Hold;
 use crate::runner::{Untried, mark_as_tried};
@@ -303,6 +302,7 @@ pub(super) fn details(space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
         ),
         settings(space, past, more),
         commands(past, more),
+        assertions(past),
         Row::of_list("triggers on", events.collect(), has_fired, unfired),
         Row::of_list(
             "other bugs under",
@@ -319,4 +319,16 @@ pub(super) fn details(space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
         .into_iter()
         .map(|(why, names)| Row::of_list("left out", names, |_| false, why));
     rows.into_iter().chain(left_out).flatten().collect()
+}
+
+/// The store's assertions from the Antithesis SDK.
+fn assertions(past: &[Entry]) -> Option<Row> {
+    let reached = BTreeSet::from_iter(past.iter().flat_map(|it| it.observation.new.assertions()));
+    let declared = past.iter().flat_map(|it| &it.observation.unreached);
+    Row::of_list(
+        "assertions",
+        declared.chain(reached.iter().copied()).cloned().collect(),
+        |message| reached.contains(&message.to_owned()),
+        "add a workload or a fault that reaches them",
+    )
 }

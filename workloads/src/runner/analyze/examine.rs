@@ -222,6 +222,7 @@ impl Checking<'_> {
         if let Some(stored) = &stored {
             keep_stored_recovery(stored, &mut incidents, &mut doubt);
         }
+        incidents.splice(..0, node_logs::failed_checks(dir, history, conduct, &incidents));
         (incidents, doubt)
     }
 

@@ -185,6 +185,8 @@ pub(super) struct RawSystem {
     scans: Option<ScanPromise>,
     snapshot_log: Option<String>,
     #[serde(default)]
+    fatal_log: Vec<String>,
+    #[serde(default)]
     values: Values,
     #[serde(default)]
     operation: BTreeMap<String, Operation>,
@@ -281,6 +283,7 @@ impl From<RawSystem> for System {
             has_exclusive_terms: raw.exclusive_terms,
             scans: raw.scans,
             snapshot_log: raw.snapshot_log,
+            fatal_log: raw.fatal_log,
             is_piped: false,
             name: raw.name,
             about: raw.about,

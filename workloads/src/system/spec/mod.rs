@@ -110,6 +110,8 @@ pub struct System {
     pub(crate) scans: Option<ScanPromise>,
     /// A part of the line that a node logs when it receives a snapshot.
     pub(crate) snapshot_log: Option<String>,
+    /// The patterns of the log lines that are findings.
+    pub(crate) fatal_log: Vec<String>,
     /// Whether the text came from a pipe, which no other process can read again.
     pub(crate) is_piped: bool,
 }
@@ -224,6 +226,15 @@ impl System {
         {
             let message = "`snapshot_log` is empty: give a part of the line that a node logs when it receives a snapshot";
             return Err(Problem::new("", "snapshot_log", message));
+        }
+        for pattern in &self.fatal_log {
+            let why = match regex_lite::Regex::new(pattern) {
+                Ok(regex) if regex.is_match("") => "it matches every line".to_owned(),
+                Ok(_) => continue,
+                Err(error) => error.to_string(),
+            };
+            let message = format!("correct the regular expression `{pattern}` of `fatal_log`: {why}");
+            return Err(Problem::new("", "fatal_log", message));
         }
         grpc::check(self)?;
         if let Some(client) = self.client.clone() {

@@ -1,0 +1,297 @@
+//! The store's own word against itself: failed assertions, reports of sanitizers, and log lines that its file calls fatal.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use checker::history::{History, Nanos};
+use regex_lite::Regex;
+
+use super::events::{Entry, Note};
+use super::incident::Incident;
+use super::summary::Conduct;
+use crate::finding::{Finding, IncidentKind, Signature};
+
+/// The field of a history's header with the patterns of `fatal_log`.
+pub(crate) const FATAL_LOG: &str = "fatal_log";
+/// How long after a disk fault a node may still report its errors, in nanoseconds.
+const AFTERMATH_NS: u64 = 2_000_000_000;
+/// The most lines of a report that are searched for its code.
+const REPORT_LINES: usize = 200;
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a valid pattern")
+}
+
+/// The first line of a report. The groups are the file, if the line names it, and the kind of error.
+static REPORT: LazyLock<Regex> = LazyLock::new(|| {
+    regex(
+        r"()WARNING: (DATA RACE)|()(?:ERROR|WARNING): (\w+Sanitizer: [A-Za-z-]+(?: race| memory leaks)?)|([^/\s]+):\d+:\d+: (runtime error: .*)",
+    )
+});
+/// A sanitizer also reports deadly signals, which are crashes, and its own lack of memory.
+static NO_REPORT: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"Sanitizer: (SEGV|BUS|ABRT|FPE|ILL|TRAP|allocator|out|failed)\b"));
+/// A frame of Go's race detector or of a sanitizer.
+static FRAME: LazyLock<Regex> = LazyLock::new(|| {
+    regex(r"^  (?:\S*/)?([\w-]+\.\S+)\(\)$|^\s+#\d+ (?:0x\w+ in )?(?:\w+ )??([\w:~<>]+)(?:[ (]|$)")
+});
+static PLUMBING: LazyLock<Regex> = LazyLock::new(|| {
+    regex(
+        r"^(runtime\.|sync\.|__|std::|core::|alloc::|operator$|0x|(m|c|re)alloc$|free$|mem\w+$|str(len|cpy|cmp|dup)$|pthread_)",
+    )
+});
+static IO_ERROR: LazyLock<Regex> = LazyLock::new(|| {
+    regex(r"(?i)\b(i/o|input/output|no space|disk|EIO|ENOSPC|(f?sync|flush|write|read) (error|fail\w*))\b")
+});
+
+/// Whether a failing disk could explain a failed check with this text.
+pub(crate) fn is_about_io(text: &str) -> bool {
+    IO_ERROR.is_match(text)
+}
+
+/// Whether a failed check only reports the errors that Ordeal was injecting.
+fn is_expected(conduct: &Conduct, at: Nanos, text: &str) -> bool {
+    let mut faults = (conduct.faults.iter())
+        .filter(|it| it.applied && matches!(it.plain_family(), "disk-error" | "disk-full"));
+    let covers = |from: u64, to: Option<u64>| {
+        from <= at.0.saturating_add(AFTERMATH_NS / 10) && to.is_none_or(|to| at.0 <= to + AFTERMATH_NS)
+    };
+    faults.any(|it| covers(it.from_ns, it.to_ns)) && is_about_io(text)
+}
+
+fn incident(
+    headline: String,
+    at: Nanos,
+    sentence: String,
+    signature: Signature,
+    message: String,
+) -> Incident {
+    let identity = Finding {
+        messages: vec![message],
+        ..signature.into()
+    };
+    Incident {
+        identity: Some(identity),
+        ..Incident::new(
+            IncidentKind::Assertion,
+            headline,
+            sentence.clone(),
+            vec![(at, sentence)],
+        )
+    }
+}
+
+/// The first failure of each assertion.
+pub(super) fn failed_assertions<'a>(
+    history: &'a History,
+    conduct: &'a Conduct,
+) -> impl Iterator<Item = Incident> {
+    let mut seen = BTreeSet::new();
+    history.nemesis_events().iter().filter_map(move |event| {
+        let Entry::Note(Note::Assertion(assertion)) = Entry::of(event) else {
+            return None;
+        };
+        if !assertion.failed
+            || is_expected(conduct, event.time, &assertion.text())
+            || !seen.insert(assertion.message.clone())
+        {
+            return None;
+        }
+        let (node, message) = (assertion.node, assertion.message);
+        let mut sentence = format!("{node} failed the assertion \"{message}\"");
+        sentence.extend(assertion.location.map(|location| format!(" at {location}")));
+        sentence.extend(assertion.details.map(|details| format!(", with {details}")));
+        let headline = format!("An assertion failed on {node}");
+        Some(incident(
+            headline,
+            event.time,
+            sentence,
+            Signature::of_assertion(&message),
+            message,
+        ))
+    })
+}
+
+/// The findings in the log of `node`, whose `lines` come with their times. Several may have one signature.
+pub(crate) fn logged_failures(
+    history: &History,
+    conduct: &Conduct,
+    node: &str,
+    lines: impl Iterator<Item = (Nanos, String)>,
+) -> Vec<Incident> {
+    let patterns = history
+        .header()
+        .other
+        .get(FATAL_LOG)
+        .and_then(serde_json::Value::as_array);
+    let patterns = Vec::from_iter(
+        patterns
+            .into_iter()
+            .flatten()
+            .filter_map(|it| Regex::new(it.as_str()?).ok()),
+    );
+    let (mut lines, mut incidents, mut seen) = (lines.peekable(), Vec::new(), BTreeSet::new());
+    let opens_report = |line: &str| {
+        let is_candidate = ["DATA RACE", "Sanitizer: ", "runtime error: "]
+            .iter()
+            .any(|it| line.contains(it));
+        is_candidate && REPORT.is_match(line) && !NO_REPORT.is_match(line)
+    };
+    while let Some((at, mut line)) = lines.next() {
+        let signature = if opens_report(&line) {
+            // The message of undefined behaviour is one line, and ordinary lines follow it.
+            let length = if line.contains("runtime error: ") {
+                0
+            } else {
+                REPORT_LINES
+            };
+            let continues = |(_, it): &(Nanos, String)| {
+                !it.starts_with("=====") && !it.starts_with("SUMMARY") && !opens_report(it)
+            };
+            let report = std::iter::from_fn(|| lines.next_if(continues)).take(length);
+            report_signature(&line, &Vec::from_iter(report.map(|it| it.1)))
+        } else if patterns.iter().any(|it| it.is_match(&line)) {
+            if let Some((_, reason)) = lines.next_if(|_| line.ends_with(':')) {
+                line = format!("{line} {}", reason.trim());
+            }
+            if is_expected(conduct, at, &line) {
+                continue;
+            }
+            Signature::new(IncidentKind::Assertion.name()).with_line(&line)
+        } else {
+            continue;
+        };
+        if seen.insert(signature.to_string()) {
+            let place = signature
+                .frame
+                .as_ref()
+                .map(|it| format!(" in {it}"))
+                .unwrap_or_default();
+            let sentence = format!("{node} logged \"{}\"{place}. See {node}/node.log", line.trim());
+            incidents.push(incident(
+                format!("A check of the store failed on {node}"),
+                at,
+                sentence,
+                signature,
+                line,
+            ));
+        }
+    }
+    incidents
+}
+
+/// Names a report by its kind, and by the innermost function of the store in its first stack. A race has two stacks, in
+/// either order.
+fn report_signature(first: &str, rest: &[String]) -> Signature {
+    let groups = REPORT.captures(first).expect("it opens a report");
+    let mut groups = groups.iter().skip(1).flatten().map(|it| it.as_str());
+    let (file, kind) = (
+        groups.next().unwrap_or_default(),
+        groups.next().unwrap_or_default(),
+    );
+    let function = |line: &String| {
+        let name = FRAME.captures(line)?.iter().skip(1).flatten().next()?.as_str();
+        (!PLUMBING.is_match(name)).then(|| name.to_owned())
+    };
+    let stacks = rest
+        .split(|line| line.trim().is_empty())
+        .filter_map(|stack| stack.iter().find_map(function));
+    let is_race = kind.to_lowercase().ends_with("race");
+    let functions = BTreeSet::from_iter(stacks.take(if is_race { 2 } else { 1 }));
+    let frame = Vec::from_iter(functions).join("-");
+    Signature::new(IncidentKind::Assertion.name())
+        .at(if file.is_empty() { &frame } else { file })
+        .with_message(kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::analysis::made_up::{history, nemesis};
+
+    fn signatures(log: &str) -> Vec<String> {
+        let history = history(&json!({FATAL_LOG: ["worker .* panicked"]}), Vec::new());
+        let lines = log.lines().map(|it| (Nanos(0), it.to_owned()));
+        let found = logged_failures(&history, &Conduct::of(&history), "n1", lines);
+        found
+            .iter()
+            .map(|it| it.occurrence().signature.to_string())
+            .collect()
+    }
+
+    fn race(first: &str, second: &str) -> String {
+        format!(
+            "==================\nWARNING: DATA RACE\nWrite at 0x00c0 by goroutine 7:\n  runtime.mapassign()\n      /go/map.go:2 +0x0\n  \
+             example.com/db.(*Store).{first}()\n      /db.go:12 +0x4\n\nPrevious read at 0x00c0 by goroutine 9:\n  \
+             example.com/db.(*Store).{second}()\n      /db.go:30 +0x4\n\nGoroutine 7 (running) created at:\n  main.main()\n\
+             ==================\n"
+        )
+    }
+
+    #[test]
+    fn report_is_named_by_its_code() {
+        let both = [race("put", "get"), race("get", "put"), race("put", "scan")].concat();
+        assert_eq!(
+            signatures(&both),
+            [
+                "assertion at db.Store.get-db.Store.put: DATA RACE",
+                "assertion at db.Store.put-db.Store.scan: DATA RACE"
+            ]
+        );
+        for (log, expected) in [
+            (
+                "==7==ERROR: AddressSanitizer: heap-use-after-free on address 0x6\nREAD of size 4\n    #0 0x4a in __asan_memcpy (a+0x1)\n    #1 0x4b in Log::append(int) log.cc:3",
+                "assertion at Log.append: AddressSanitizer heap use after free",
+            ),
+            (
+                "WARNING: ThreadSanitizer: data race (pid=9)\n  Write of size 4\n    #0 apply db.c:3 (a+0x1)\n\n  Previous write\n    #0 apply db.c:3 (a+0x1)",
+                "assertion at apply: ThreadSanitizer data race",
+            ),
+            (
+                "src/wal.c:7:12: runtime error: division by zero",
+                "assertion at wal.c: runtime error division by zero",
+            ),
+            (
+                "12:00:01 worker 3 panicked:\n  gap in the log",
+                "assertion: worker N panicked gap in the log",
+            ),
+        ] {
+            assert_eq!(signatures(log), [expected]);
+        }
+    }
+
+    #[test]
+    fn other_errors_are_no_findings() {
+        let log = "panic: runtime error: index out of range\njava.io.IOException: reset\n\
+                   ==7==ERROR: AddressSanitizer: allocator is out of memory\n==7==LeakSanitizer has encountered a fatal error.";
+        assert_eq!(signatures(log), [""; 0]);
+    }
+
+    #[test]
+    fn assertion_about_io_is_expected_only_during_a_disk_fault() {
+        let fault = json!({"fault": "disk", "target": "all", "disk": {"kind": "full"}});
+        let fails = |at, message| {
+            let events = vec![
+                nemesis(
+                    2,
+                    &json!({"event": "applied", "id": 1, "fault": fault, "description": "", "effect": {}, "seen": [], "bit": true, "over": false}),
+                ),
+                nemesis(
+                    4,
+                    &json!({"event": "undone", "id": 1, "fault": fault, "description": "", "seen": [], "healed": true}),
+                ),
+                nemesis(
+                    at,
+                    &json!({"event": "assertion", "node": "n1", "message": message, "failed": true}),
+                ),
+            ];
+            let history = history(&json!({}), events);
+            failed_assertions(&history, &Conduct::of(&history)).count() == 1
+        };
+        assert!(!fails(3, "Filestore encountered write error"));
+        assert!(fails(9, "Filestore encountered write error"));
+        assert!(fails(3, "commit index moved back"));
+    }
+}
