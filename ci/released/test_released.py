@@ -263,7 +263,11 @@ class Released(unittest.TestCase):
         for file in rewritten:
             (self.folder / file).unlink()
         for step in expected.get("steps", [expected]):
-            done = run(*step["command"], cwd=self.folder, timeout=3 * TIMEOUT)
+            command = step["command"]
+            # An unpacked folder comes from elsewhere, so its programs need consent.
+            if command[1:3] == ["crash", "--replay"] and "--run-program" not in command:
+                command = [*command, "--run-program"]
+            done = run(*command, cwd=self.folder, timeout=3 * TIMEOUT)
             self.assertEqual(done.returncode, step["exit_code"], f"{step['command']}: {done.stdout}{done.stderr}")
             self.assertIn(step["says"], done.stdout + done.stderr)
         for file, text in rewritten.items():

@@ -15,8 +15,6 @@
 //!
 //! The design follows Jepsen, and Gil Tene on coordinated omission.
 
-#![allow(unreachable_pub)]
-
 mod analysis;
 mod campaign;
 pub mod cli;

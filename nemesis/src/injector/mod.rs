@@ -330,11 +330,6 @@ impl Nemesis {
         self.backend.nodes()
     }
 
-    /// The backend's name: `lab`, `docker`.
-    pub fn backend_name(&self) -> &'static str {
-        self.backend.name()
-    }
-
     /// See [`Backend::trap_disk_call`]. A trap is not a fault, and is not journalled.
     ///
     /// # Errors

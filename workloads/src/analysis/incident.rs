@@ -6,12 +6,12 @@ use checker::history::{History, Nanos, Operation, Outcome};
 
 use super::operations::mutates;
 use crate::finding::{self, IncidentKind, Signature};
-use crate::record::results::Finding;
+use crate::record::results::AnomalyRecord;
 
 /// A finding, with the details that the report shows.
 #[derive(Debug, Clone)]
 pub(crate) struct Incident {
-    pub(crate) finding: Finding,
+    pub(crate) finding: AnomalyRecord,
     /// A few words that name it.
     pub(crate) headline: String,
     /// What was observed, in time order.
@@ -34,7 +34,7 @@ impl Incident {
     ) -> Self {
         let kind = kind.name().to_owned();
         Self {
-            finding: Finding { kind, sentence },
+            finding: AnomalyRecord { kind, sentence },
             headline,
             facts,
             stuck: BTreeSet::new(),

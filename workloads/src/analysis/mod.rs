@@ -43,7 +43,7 @@ mod timeline;
 mod versions;
 mod wrong_reads;
 
-pub use crate::record::results::{Cause, Finding};
+pub use crate::record::results::{AnomalyRecord, Cause};
 pub(crate) use audit::{Audit, Failure, Reply, error_kind};
 pub use availability::Availability;
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED};

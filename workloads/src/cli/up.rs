@@ -18,6 +18,7 @@ use crate::cluster::{Cluster, Isolation, LabNetwork, LabSpec, StartPlan, loopbac
 use crate::record::folder::{RunDir, is_run};
 use crate::system::planted_bugs::Bug;
 use crate::system::{DriverKind, System};
+use std::os::unix::fs::OpenOptionsExt;
 
 /// How long a cluster may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -103,11 +104,12 @@ pub(super) fn start(args: &UpArgs, system: &System) -> Result<()> {
     system.require_file("`up` without --foreground")?;
     std::fs::create_dir_all(&args.store)
         .with_context(|| format!("cannot create the results directory {}", args.store.display()))?;
-    let log = args.store.join("up.log");
+    let log = args.store.join(".ordeal-up.log");
     // Append, because a concurrent `up` writes to the same log.
     let errors = File::options()
         .create(true)
         .append(true)
+        .mode(0o600)
         .open(&log)
         .and_then(|file| file.set_len(0).map(|()| file))
         .with_context(|| format!("cannot write {}", log.display()))?;
@@ -205,7 +207,8 @@ fn take(store: &Path) -> Result<File> {
     std::fs::create_dir_all(store)
         .with_context(|| format!("cannot create the results directory {}", store.display()))?;
     let path = store.join(LOCK);
-    let file = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+    let file = (File::options().create(true).append(true).open(&path))
+        .with_context(|| format!("cannot write {}", path.display()))?;
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match file.try_lock() {
@@ -368,7 +371,7 @@ fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
                 folder.display()
             );
         }
-        let _ = std::fs::remove_file(store.join("current"));
+        crate::record::owned::remove(&store.join("current"));
         bail!(
             "{}. The last cluster's owner was killed; its stale files were removed",
             none()

@@ -253,7 +253,7 @@ impl Exerciser {
     }
 }
 
-/// Reads a pipe to its end. Output that is not UTF-8 is read as Latin-1, which loses nothing.
+/// Reads a pipe to its end. Bytes that are not UTF-8 are escaped, so that different dumps stay different.
 async fn read(pipe: Option<impl AsyncRead + Unpin>) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     if pipe
@@ -265,7 +265,10 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> std::io::Result<String> {
     {
         return Err(std::io::Error::other(TOO_LARGE));
     }
-    Ok(String::from_utf8(bytes).unwrap_or_else(|it| it.into_bytes().into_iter().map(char::from).collect()))
+    Ok(bytes
+        .utf8_chunks()
+        .flat_map(|it| [it.valid().to_owned(), it.invalid().escape_ascii().to_string()])
+        .collect())
 }
 
 /// The start of the error of a request that the system has refused.

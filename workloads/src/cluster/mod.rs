@@ -261,7 +261,10 @@ impl Cluster {
     #[must_use]
     pub fn log_tail(&self, node: &NodeId) -> String {
         let lines = self.deployment.log_tail(node, LOG_LINES);
-        lines.iter().map(|line| format!("\n    {line}")).collect()
+        lines
+            .iter()
+            .map(|line| format!("\n    {}", crate::secrets::redact(line)))
+            .collect()
     }
 
     /// Creates a leader prober, which the nemesis also uses from now on; `None` if the system has no leader request.

@@ -34,7 +34,7 @@ use crate::system::{DurationRange, System};
 use crate::workload::{AnyWorkload, OwnWorkload, Phase, Reserved, Weighed};
 
 pub use args::{ClusterKind, RunArgs};
-pub(crate) use args::{duration, latest, positive, workload};
+pub(crate) use args::{duration, latest, workload};
 pub(crate) use display::command_on;
 pub(crate) use exercise::rebuilds;
 pub use faults::{DEFAULT_FAULTS, is_fault};

@@ -51,7 +51,7 @@ const MARKS: [&str; 5] = [
 
 /// The paths of the other files and folders in a marked folder, except for [`TREES`].
 const PARTS: &str = r"(?x)
-    (history|responses)\.jsonl | (plan|workload|control|simulation|cluster|replay|untried-holds)\.json
+    (history|responses)\.jsonl | (plan|workload|control|contrast|simulation|cluster|replay|untried-holds)\.json
     | (clients|commands|cleanup|watchdog)\.log | nemesis\.journal | control\.sock | cleanup\.sh | docker-compose\.yml
     | disks\.bin | traffic\.pcapng | calls\.txt | (redacted|arguments)\.list | (unchecked-|\.ordeal-)[\w.]+
     | runs | plans | started(/\d+\.json)? | crash(/began|/share|/[^/]+-crash)? | replays

@@ -40,7 +40,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) seed: Option<u64>,
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) versions: BTreeMap<String, String>,
-    pub(crate) anomalies: Vec<Finding>,
+    pub(crate) anomalies: Vec<AnomalyRecord>,
     pub(crate) findings: Vec<finding::Finding>,
     /// Why the run is inconclusive.
     pub doubts: Vec<String>,
@@ -64,7 +64,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
 /// An anomaly outside the history, such as a crashed node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Finding {
+pub struct AnomalyRecord {
     /// A short name, such as `crash` or `divergence`.
     pub kind: String,
     /// A human-readable description.

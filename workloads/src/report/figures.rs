@@ -55,12 +55,6 @@ impl Figure {
             max_ms: quantile(1.0),
         }
     }
-
-    /// The total number of operations.
-    #[must_use]
-    pub fn total(&self) -> u64 {
-        self.ok + self.mismatch + self.fail + self.unknown
-    }
 }
 
 /// Computes the statistics of a run.

@@ -57,7 +57,7 @@ use checker::{Analysis, Verdict};
 use crate::analysis::{Availability, Cause};
 use crate::verdict::{Assessment, Doubt, DoubtKind, Validity};
 
-pub use crate::analysis::Finding;
+pub use crate::analysis::AnomalyRecord;
 pub(crate) use crate::analysis::{count, percent};
 pub(crate) use details::{Details, FollowUp};
 pub(crate) use escape::{Escaped, markdown};
@@ -115,7 +115,7 @@ pub struct RunInfo {
     /// The faults, in the order in which they were applied.
     pub faults: Vec<FaultSpan>,
     /// Findings that make the run invalid regardless of the history, such as an unexpected crash or diverged replicas.
-    pub anomalies: Vec<Finding>,
+    pub anomalies: Vec<AnomalyRecord>,
     /// The availability at nodes in a connected majority, which should serve requests despite the faults.
     pub available: Availability,
     /// The cause of the violation, if there is one.

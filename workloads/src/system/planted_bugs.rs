@@ -152,15 +152,6 @@ pub const BUGS: &[Bug] = bugs! {
     "write-after-handover": "append", MOVE_SLOTS => &["lost-write"];
 };
 
-/// The five bugs that are caught fastest, which the CI gate checks.
-pub const QUICK: &[&str] = &[
-    "apply-skips-one",
-    "cas-not-atomic",
-    "dup-apply",
-    "follower-read",
-    "delete-ignored-on-replica",
-];
-
 impl Bug {
     /// The bug of this name.
     #[must_use]
@@ -210,9 +201,6 @@ mod tests {
         }
         for name in DEFAULT_FAULTS {
             assert!(specs_named(name).is_some(), "{name}");
-        }
-        for name in QUICK {
-            assert!(Bug::named(name).is_some(), "{name}");
         }
         assert!(BUGS.windows(2).all(|two| two[0].name < two[1].name), "in order");
     }

@@ -40,7 +40,7 @@ pub(crate) enum End {
     Broken,
 }
 
-pub(crate) struct Search<'a> {
+pub(crate) struct HuntRuns<'a> {
     /// Each run, with the families of the faults that took effect in it.
     pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
     /// The result of the search's `crash` stage, if it had one.
@@ -86,7 +86,7 @@ impl Conclusion {
     }
 }
 
-impl Search<'_> {
+impl HuntRuns<'_> {
     pub(crate) fn conclude(&self) -> Conclusion {
         let first = |wanted| self.runs.iter().position(|(it, _)| *it == wanted);
         let finished = self.runs.len() - self.count(Contribution::CutShort);

@@ -1,4 +1,4 @@
-use super::search::{Conclusion, Contribution, End, Search};
+use super::search::{Conclusion, Contribution, End, HuntRuns};
 use super::*;
 use crate::finding::Signature;
 
@@ -114,7 +114,7 @@ fn control_resolves_only_the_doubts_that_the_known_bug_explains() {
 #[test]
 fn crash_stage_may_run_out_of_time_but_have_no_other_doubt() {
     for stage in assessments() {
-        let search = Search {
+        let search = HuntRuns {
             runs: vec![(Contribution::Pass, ["kill"].into())],
             crash_stage: Some(&stage),
             has_faults: true,
@@ -133,7 +133,7 @@ fn crash_stage_may_run_out_of_time_but_have_no_other_doubt() {
 
 #[test]
 fn search_does_not_pass_if_one_run_saw_a_bypass() {
-    let mut search = Search {
+    let mut search = HuntRuns {
         runs: vec![(Contribution::Pass, ["kill", "partition"].into()); 9],
         crash_stage: None,
         has_faults: true,
@@ -152,7 +152,7 @@ fn search_does_not_pass_if_one_run_saw_a_bypass() {
 #[test]
 fn search_with_a_known_gap_does_not_pass() {
     let conclude = |lacks_classics, lacks_failover| {
-        let search = Search {
+        let search = HuntRuns {
             runs: vec![(Contribution::Pass, ["kill", "partition"].into()); 9],
             crash_stage: None,
             has_faults: true,

@@ -180,11 +180,6 @@ impl DockerBackend {
         Ok(())
     }
 
-    /// The compose project.
-    pub fn project(&self) -> &str {
-        &self.project
-    }
-
     /// First address of a node on the compose network.
     pub fn address(&self, node: &NodeId) -> Option<Ipv4Addr> {
         self.addresses.get(node)?.first().copied()

@@ -38,7 +38,7 @@ pub struct PodFlags {
     /// Ordeal's image, from `ci/image --runner`. Default with --selector: $ORDEAL_RUNNER_IMAGE, or ordeal/runner:latest
     #[arg(long, value_name = "IMAGE", help_heading = HEADING)]
     pub image: Option<String>,
-    /// Do not ask before injecting faults into the selected pods, or before deleting a node's data
+    /// Do not ask before injecting faults into the selected pods, or before deleting or damaging a node's data
     #[arg(long, help_heading = HEADING)]
     pub yes: bool,
 }

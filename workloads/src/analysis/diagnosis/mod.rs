@@ -31,7 +31,7 @@ use super::operations::{describe, mutates};
 use super::summary::Conduct;
 use super::timeline::Timeline;
 use crate::finding::{EARLIER_ERROR, IncidentKind, Signature, fault_kind, file_pattern};
-use crate::record::results::{Cause, Finding};
+use crate::record::results::{AnomalyRecord, Cause};
 
 /// The field of a history's header that lists the roles with `operator = true`.
 pub(crate) const OPERATORS: &str = "operators";
@@ -157,7 +157,7 @@ pub(crate) fn diagnose(
     history: &History,
     verdict: Option<&Verdict>,
     conduct: &Conduct,
-    findings: &[Finding],
+    findings: &[AnomalyRecord],
     errors: &[String],
 ) -> Option<Diagnosis> {
     let counterexample = match verdict {
@@ -223,7 +223,7 @@ struct Observations<'a> {
     counterexample: Option<&'a Counterexample>,
     /// The operations that the counterexample needs, by invocation.
     proof: Vec<Operation<'a>>,
-    findings: &'a [Finding],
+    findings: &'a [AnomalyRecord],
     errors: Vec<String>,
     missed: Vec<MissedWrite<'a>>,
     rollback: Option<String>,

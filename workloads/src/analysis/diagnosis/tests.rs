@@ -22,8 +22,9 @@ impl Run {
             crate::analysis::Baseline::Control(Some(&crate::finding::Contrast::Skipped)),
             |_| None,
         );
-        let mut findings: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
-        findings.extend(more.map(|kind| Finding {
+        let mut findings: Vec<AnomalyRecord> =
+            incidents.into_iter().map(|incident| incident.finding).collect();
+        findings.extend(more.map(|kind| AnomalyRecord {
             kind: kind.to_owned(),
             sentence: String::new(),
         }));

@@ -15,7 +15,7 @@ use crate::config::is_in_scope;
 use crate::finding::{Control, Trigger, fault_kind, includes, principal};
 use crate::record::results::Validity;
 use crate::runner::control::KnownBugRequest;
-use crate::verdict::absence::{Observation, Outcome, Required};
+use crate::verdict::absence::{Observation, Recurrence, Required};
 use crate::verdict::situation::Situation;
 use crate::workload::AnyWorkload;
 
@@ -82,7 +82,7 @@ pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Resu
                 .collect();
             let outcome = required(request, &original, &recipe).judge(&Observation {
                 reached,
-                ..Outcome::Passed.into()
+                ..Recurrence::Passed.into()
             });
             ensure!(
                 outcome.is_pass(),

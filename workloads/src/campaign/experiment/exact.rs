@@ -11,7 +11,7 @@ use crate::config::Settings;
 use crate::record::folder::write_whole;
 use crate::record::results::Validity;
 use crate::simulation::{Branch, Divergence, Record};
-use crate::verdict::absence::Outcome;
+use crate::verdict::absence::Recurrence;
 
 /// The most changed inputs that are named.
 const MOST_CHANGES: usize = 5;
@@ -61,7 +61,10 @@ impl<'a> Exact<'a> {
     }
 
     /// Repeats the run, and prints how it compares. Returns its outcome and whether it matched; `None` if interrupted.
-    pub(in crate::campaign) fn repeat(&mut self, executor: &Executor<'_>) -> Result<Option<(Outcome, bool)>> {
+    pub(in crate::campaign) fn repeat(
+        &mut self,
+        executor: &Executor<'_>,
+    ) -> Result<Option<(Recurrence, bool)>> {
         let Some((outcome, folder)) = self.run(executor, None)? else {
             return Ok(None);
         };
@@ -135,7 +138,7 @@ impl<'a> Exact<'a> {
         &self,
         executor: &Executor<'_>,
         branch: Option<Branch>,
-    ) -> Result<Option<(Outcome, Option<PathBuf>)>> {
+    ) -> Result<Option<(Recurrence, Option<PathBuf>)>> {
         let mut config = self.config.clone();
         config
             .simulation
@@ -161,10 +164,10 @@ fn is_fresh(old: (f64, f64), new: (f64, f64), load_end: f64) -> bool {
 
 /// A branch leaves out faults that the run must have, so it passes if the checker finds its `history` valid. Another
 /// symptom may be the same bug, and decides nothing.
-fn branch_fails(outcome: &Outcome, history: Validity) -> Option<bool> {
+fn branch_fails(outcome: &Recurrence, history: Validity) -> Option<bool> {
     match (outcome, history) {
-        (Outcome::Failed(_), _) => Some(true),
-        (Outcome::Passed, _) | (Outcome::Inconclusive(_), Validity::Valid) => Some(false),
+        (Recurrence::Failed(_), _) => Some(true),
+        (Recurrence::Passed, _) | (Recurrence::Inconclusive(_), Validity::Valid) => Some(false),
         _ => None,
     }
 }
@@ -185,12 +188,12 @@ mod tests {
 
     #[test]
     fn unchecked_branch_or_another_symptom_is_no_pass() {
-        let inconclusive = Outcome::Inconclusive(String::new());
+        let inconclusive = Recurrence::Inconclusive(String::new());
         assert_eq!(branch_fails(&inconclusive, Validity::Valid), Some(false));
         assert_eq!(branch_fails(&inconclusive, Validity::Unknown), None);
         assert_eq!(
             branch_fails(
-                &Outcome::AnotherBug(vec![Signature::new("crash")]),
+                &Recurrence::AnotherBug(vec![Signature::new("crash")]),
                 Validity::Valid
             ),
             None

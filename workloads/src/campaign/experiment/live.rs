@@ -20,7 +20,7 @@ use crate::finding::{ANY, Finding, KnownBug, Signature};
 use crate::generator::Arrivals;
 use crate::record::folder::write_whole;
 use crate::system::DurationRange;
-use crate::verdict::absence::{Observation, Outcome, Required};
+use crate::verdict::absence::{Observation, Recurrence, Required};
 use crate::verdict::company::Review;
 use crate::workload::{AnyWorkload, DEFAULT};
 
@@ -217,7 +217,7 @@ impl<'a> LiveRunner<'a> {
         } = &started.terms;
         let mut run = match ran.code {
             None if ran.took >= started.job.timeout => {
-                Outcome::Inconclusive(format!("abandoned after {:.0?}", ran.took)).into()
+                Recurrence::Inconclusive(format!("abandoned after {:.0?}", ran.took)).into()
             }
             _ => observe(&ran, &self.symptoms, &self.config.known_bugs()),
         };
@@ -472,7 +472,7 @@ fn unless_late(executor: &Executor<'_>, mut run: Option<Finished>) -> Option<Fin
 }
 
 /// Prints the line of one run.
-pub(crate) fn announce(label: &str, outcome: &Outcome, took: Duration) {
+pub(crate) fn announce(label: &str, outcome: &Recurrence, took: Duration) {
     let line = format!("{label}: {outcome} ({:.0} s)", took.as_secs_f64());
     nemesis::say!("  {}", nemesis::os::out::one_line(&line));
 }
@@ -481,9 +481,10 @@ pub(crate) fn announce(label: &str, outcome: &Outcome, took: Duration) {
 pub(crate) fn keep_if_telling(
     store: &Path,
     mut folder: Option<PathBuf>,
-    outcome: &Outcome,
+    outcome: &Recurrence,
 ) -> Option<PathBuf> {
-    let is_kept = matches!(outcome, Outcome::Failed(_) | Outcome::Broken(_)) || !outcome.others().is_empty();
+    let is_kept =
+        matches!(outcome, Recurrence::Failed(_) | Recurrence::Broken(_)) || !outcome.others().is_empty();
     folder.take_if(|_| !is_kept).inspect(|it| forget(store, it));
     folder
 }
@@ -508,11 +509,11 @@ pub(super) fn observe(ran: &Ran, symptoms: &[Signature], known: &[KnownBug]) -> 
         },
         Verdict::Illegal => Err("it stopped at another violation".to_owned()),
         Verdict::Unknown(reasons) => Err(reasons.into_iter().next().unwrap_or_default()),
-        Verdict::Broken(why) => return Outcome::Broken(why).into(),
+        Verdict::Broken(why) => return Recurrence::Broken(why).into(),
     };
     let reached = ran.results.iter().flat_map(|it| it.situations.iter().flatten());
     Observation {
-        outcome: Outcome::of(&findings, |it| it.shows(symptoms), known, checked),
+        outcome: Recurrence::of(&findings, |it| it.shows(symptoms), known, checked),
         reached: reached.map(|(situation, _)| situation.clone()).collect(),
         is_varied: false,
     }

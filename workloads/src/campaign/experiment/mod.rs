@@ -19,16 +19,16 @@ pub(super) use live::{CANDIDATE, LiveRunner, Order, announce, keep_if_telling};
 pub(super) use recipe::{Change, Recipe};
 pub(super) use subject::{Subject, findings_of};
 
-use crate::verdict::absence::Outcome;
+use crate::verdict::absence::Recurrence;
 
 /// Runs recipes on one system.
 pub(super) trait Runner {
     /// Returns `None` if the run does not fit the remaining budget, or was interrupted.
-    fn run(&mut self, recipe: &Recipe) -> Result<Option<Outcome>>;
+    fn run(&mut self, recipe: &Recipe) -> Result<Option<Recurrence>>;
 }
 
-impl<F: FnMut(&Recipe) -> Result<Option<Outcome>>> Runner for F {
-    fn run(&mut self, recipe: &Recipe) -> Result<Option<Outcome>> {
+impl<F: FnMut(&Recipe) -> Result<Option<Recurrence>>> Runner for F {
+    fn run(&mut self, recipe: &Recipe) -> Result<Option<Recurrence>> {
         self(recipe)
     }
 }

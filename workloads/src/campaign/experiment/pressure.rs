@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Recipe;
 use crate::config::schedule::removes_leader;
-use crate::verdict::absence::Outcome;
+use crate::verdict::absence::Recurrence;
 use crate::verdict::situation::Situation;
 
 /// What an inconclusive run adds to the next of its recipe. A pass takes more operations than a failure.
@@ -16,10 +16,10 @@ const UNLUCKY: usize = 3;
 
 /// The runs so far.
 #[derive(Default)]
-pub(super) struct Pressure(pub(super) Vec<(Recipe, Outcome)>);
+pub(super) struct Pressure(pub(super) Vec<(Recipe, Recurrence)>);
 
 impl Pressure {
-    fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Outcome> {
+    fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Recurrence> {
         self.0
             .iter()
             .filter(move |(it, _)| it == recipe)
@@ -30,7 +30,7 @@ impl Pressure {
     pub(super) fn retries(&self, recipe: &Recipe) -> u32 {
         let runs = self
             .outcomes(recipe)
-            .filter(|it| matches!(it, Outcome::Inconclusive(_)));
+            .filter(|it| matches!(it, Recurrence::Inconclusive(_)));
         runs.take(3).count() as u32
     }
 
@@ -38,7 +38,7 @@ impl Pressure {
     pub(super) fn applied(&self, recipe: &Recipe) -> Recipe {
         // If some recipe passed only with more load, all start with it.
         let is_slow = (self.0.iter()).any(|(it, outcome)| outcome.is_pass() && self.retries(it) > 0);
-        let is_brief = |it: &&Outcome| misses(it).iter().any(Situation::needs_long_fault);
+        let is_brief = |it: &&Recurrence| misses(it).iter().any(Situation::needs_long_fault);
         let brief = self
             .outcomes(recipe)
             .take_while(|it| !it.is_pass())
@@ -62,14 +62,14 @@ impl Pressure {
         let mut ended = self
             .0
             .iter()
-            .filter(|(_, it)| matches!(it, Outcome::AnotherBug(_)));
+            .filter(|(_, it)| matches!(it, Recurrence::AnotherBug(_)));
         ended.any(|(it, _)| it == recipe || it.plan.steps.is_empty())
     }
 }
 
-fn misses(outcome: &Outcome) -> &[Situation] {
+fn misses(outcome: &Recurrence) -> &[Situation] {
     match outcome {
-        Outcome::Missed(missed) => missed,
+        Recurrence::Missed(missed) => missed,
         _ => &[],
     }
 }
@@ -82,8 +82,10 @@ mod tests {
     fn leader_fault_is_held_longer_until_a_run_fails_over() {
         let mut recipe = Recipe::example(&["kill", "pause"]);
         *recipe.plan.steps[0].fault.kind.target_mut().unwrap() = nemesis::Target::Leader;
-        let (mut pressure, missed) = (Pressure::default(), || Outcome::Missed(vec![Situation::Failover]));
-        let times = [missed(), missed(), Outcome::Passed, missed()].map(|outcome| {
+        let (mut pressure, missed) = (Pressure::default(), || {
+            Recurrence::Missed(vec![Situation::Failover])
+        });
+        let times = [missed(), missed(), Recurrence::Passed, missed()].map(|outcome| {
             pressure.0.push((recipe.clone(), outcome));
             let plan = pressure.applied(&recipe).plan;
             let (kill, pause) = (&plan.steps[0], &plan.steps[1]);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::functions;
-use super::summary::{Outcome, Summary, result};
+use super::summary::{HuntVerdict, Summary, result};
 use crate::record::redacted::write_report;
 use crate::report::{Escaped, STYLE, document, markdown};
 
@@ -44,9 +44,9 @@ fn text(summary: &Summary<'_>) -> String {
 
 fn html(summary: &Summary<'_>, out: &Path) -> String {
     let class = match summary.verdict {
-        Outcome::Valid => "valid",
-        Outcome::Invalid => "invalid",
-        Outcome::Unknown | Outcome::Error => "unknown",
+        HuntVerdict::Valid => "valid",
+        HuntVerdict::Invalid => "invalid",
+        HuntVerdict::Unknown | HuntVerdict::Error => "unknown",
     };
     let title = format!("Hunt in {}", summary.system);
     let mut page = format!(

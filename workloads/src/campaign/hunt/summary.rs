@@ -26,14 +26,14 @@ use crate::verdict::{DoubtKind, Grade};
 /// The verdict of a hunt, as `hunt.json` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Outcome {
+pub(super) enum HuntVerdict {
     Valid,
     Invalid,
     Unknown,
     Error,
 }
 
-impl From<Grade> for Outcome {
+impl From<Grade> for HuntVerdict {
     fn from(grade: Grade) -> Self {
         match grade {
             Grade::Pass | Grade::KnownOnly => Self::Valid,
@@ -95,7 +95,7 @@ impl ScenarioTally {
 pub(super) struct Summary<'a> {
     pub(super) system: String,
     seed: u64,
-    pub(super) verdict: Outcome,
+    pub(super) verdict: HuntVerdict,
     #[serde(skip)]
     pub(super) grade: Grade,
     pub(super) sentence: String,
@@ -165,7 +165,7 @@ impl<'a> Summary<'a> {
         let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
         let gaps = Gaps::of(hunt, past, &items, needed(List::Scenarios));
         let (grade, mut sentence) = verdict(past, crash.as_ref(), &gaps, end);
-        let verdict = Outcome::from(grade);
+        let verdict = HuntVerdict::from(grade);
         let found = past
             .iter()
             .filter(|entry| entry.trial.has_finding())
@@ -174,8 +174,8 @@ impl<'a> Summary<'a> {
         let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
         let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget().as_secs_f64())
         {
-            _ if verdict == Outcome::Invalid && !args.keep_going => "use --keep-going".to_owned(),
-            _ if verdict == Outcome::Error => "run `workloads doctor`".to_owned(),
+            _ if verdict == HuntVerdict::Invalid && !args.keep_going => "use --keep-going".to_owned(),
+            _ if verdict == HuntVerdict::Error => "run `workloads doctor`".to_owned(),
             _ if end != End::Finished => "let the hunt finish".to_owned(),
             _ if args.runs.is_some_and(|runs| past.len() >= runs as usize) => "increase --runs".to_owned(),
             Some(needed) => format!("use --budget {}m", advised_minutes(needed)),
@@ -184,7 +184,7 @@ impl<'a> Summary<'a> {
         let (more, lists) = (
             remedy(needed_s),
             reach::lists(space, past, &items, |list| match needed(list) {
-                None if end == End::Finished && verdict != Outcome::Invalid => {
+                None if end == End::Finished && verdict != HuntVerdict::Invalid => {
                     "see the reports of the unknown runs".to_owned()
                 }
                 needed => remedy(needed),
@@ -317,7 +317,7 @@ impl<'a> Summary<'a> {
     pub(super) fn table(&self) -> impl Iterator<Item = [String; 3]> {
         let heading = ["", "tried", "not tried, and the remedy"].map(str::to_owned);
         let rows = std::iter::once(heading).chain(self.shown.iter().cloned());
-        rows.filter(|_| self.verdict != Outcome::Invalid)
+        rows.filter(|_| self.verdict != HuntVerdict::Invalid)
     }
 
     /// The closing lines for the terminal. They include the proofs of only the first `resumed` runs, because this
@@ -426,7 +426,7 @@ pub(super) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, e
             it.observation.faults.keys().map(String::as_str).collect(),
         )
     });
-    let search = search::Search {
+    let search = search::HuntRuns {
         runs: runs.collect(),
         crash_stage: stage.map(|it| &it.assessment),
         has_faults: gaps.has_faults,

@@ -12,7 +12,7 @@ use super::executed::Suspect;
 use super::experiment::Scenario;
 use super::faults::{is_damage, killed, plain, target};
 use super::schedule::List;
-use super::summary::Outcome;
+use super::summary::HuntVerdict;
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::cli::{Command, Parsed};
@@ -27,7 +27,7 @@ fn hunt(flags: &str) -> Result<Hunt> {
     }
 }
 
-fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
+fn verdict(past: &[Entry], has_faults: bool, end: End) -> (HuntVerdict, String) {
     let gaps = summary::Gaps {
         has_faults,
         ..summary::Gaps::default()
@@ -345,13 +345,13 @@ fn run_that_the_budget_cut_short_counts_neither_way() {
             (Verdict::Unknown(vec!["cut".to_owned()]), true);
         entry.observation.doubts = vec![crate::verdict::DoubtKind::CutShort];
     }
-    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
-    assert_eq!(verdict(&past[1..], true, End::Finished).0, Outcome::Unknown);
+    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Valid);
+    assert_eq!(verdict(&past[1..], true, End::Finished).0, HuntVerdict::Unknown);
     past[1]
         .observation
         .doubts
         .push(crate::verdict::DoubtKind::Unrecovered);
-    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
+    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Unknown);
 }
 
 #[test]
@@ -712,15 +712,15 @@ fn a_hunt_that_tested_little_is_no_pass() {
         verdict(&past, true, end).0
     };
     for (verdicts, end, expected) in [
-        ("vvubv", End::Finished, Outcome::Valid),
-        ("vv", End::Interrupted, Outcome::Unknown),
-        ("v", End::Finished, Outcome::Unknown),
-        ("uuu", End::Finished, Outcome::Unknown),
-        ("vvuuuuu", End::Finished, Outcome::Unknown),
-        ("", End::Finished, Outcome::Unknown),
-        ("bb", End::Finished, Outcome::Error),
-        ("vvbb", End::Broken, Outcome::Error),
-        ("bui", End::Interrupted, Outcome::Invalid),
+        ("vvubv", End::Finished, HuntVerdict::Valid),
+        ("vv", End::Interrupted, HuntVerdict::Unknown),
+        ("v", End::Finished, HuntVerdict::Unknown),
+        ("uuu", End::Finished, HuntVerdict::Unknown),
+        ("vvuuuuu", End::Finished, HuntVerdict::Unknown),
+        ("", End::Finished, HuntVerdict::Unknown),
+        ("bb", End::Finished, HuntVerdict::Error),
+        ("vvbb", End::Broken, HuntVerdict::Error),
+        ("bui", End::Interrupted, HuntVerdict::Invalid),
     ] {
         assert_eq!(outcome(verdicts, end), expected, "{verdicts}");
     }
@@ -738,9 +738,9 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
     assert_eq!(report(&past), [false, false]);
     past[2].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);
     assert_eq!(report(&past), [true, true]);
-    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
+    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Valid);
     past[2].observation.faults.insert("torn-write".to_owned(), 1);
-    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
+    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Unknown);
 }
 
 #[test]
@@ -1298,11 +1298,11 @@ fn runs_with_known_bugs_neither_fail_a_hunt_nor_pass_it() {
         it.trial.anomaly = Some("known crash".to_owned());
     });
     let verdict = |past: &[Entry]| verdict(past, false, End::Finished).0;
-    assert_eq!(verdict(&past), Outcome::Unknown);
+    assert_eq!(verdict(&past), HuntVerdict::Unknown);
     past[0].trial.anomaly = None;
-    assert_eq!(verdict(&past), Outcome::Valid);
+    assert_eq!(verdict(&past), HuntVerdict::Valid);
     past[1].trial.verdict = Verdict::Illegal;
-    assert_eq!(verdict(&past), Outcome::Invalid);
+    assert_eq!(verdict(&past), HuntVerdict::Invalid);
 }
 
 #[test]
@@ -1381,7 +1381,7 @@ fn known_bug_without_a_trigger_neither_ends_the_search_nor_prevents_a_pass() {
         it.executed.as_mut().expect("it ran").passed_despite_bugs = true;
     });
     assert_eq!(past.len(), 3);
-    assert_eq!(verdict(&past, false, End::Finished).0, Outcome::Valid);
+    assert_eq!(verdict(&past, false, End::Finished).0, HuntVerdict::Valid);
 }
 
 /// Records that a run reached every situation but `missed`.
@@ -1475,9 +1475,9 @@ fn undecided_rule_under_the_usual_load_prevents_a_pass() {
     past[0] = default_run(all_once("--except storm"));
     past[0].trial.verdict = Verdict::Unknown(vec![past[0].trial.sentence.clone()]);
     past[0].executed.as_mut().expect("it ran").is_history_valid = false;
-    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
+    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Valid);
     past[0].experiment.workload = "jobs".to_owned();
-    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
+    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Unknown);
 }
 
 #[test]
@@ -1600,9 +1600,9 @@ fn storms_leave_out_what_is_excluded() {
 #[test]
 fn hunt_without_a_kill_passes_only_if_it_was_narrowed() {
     for (flags, expected) in [
-        ("", Outcome::Unknown),
-        ("--runs 2", Outcome::Valid),
-        ("--except kill", Outcome::Valid),
+        ("", HuntVerdict::Unknown),
+        ("--runs 2", HuntVerdict::Valid),
+        ("--except kill", HuntVerdict::Valid),
     ] {
         let hunt = hunt(&format!("{RAFT} {flags}")).expect(flags);
         let past = simulate(&hunt, 2, |it| {

@@ -11,7 +11,7 @@ use anyhow::ensure;
 use super::ledger::Ledger;
 use super::search::Reducer;
 use crate::campaign::experiment::Recipe;
-use crate::verdict::absence::{Outcome, Rate};
+use crate::verdict::absence::{Rate, Recurrence};
 
 /// The state needed to replay a search up to its current run, and to predict its next runs.
 pub(super) struct Forecast {
@@ -20,7 +20,7 @@ pub(super) struct Forecast {
     pub(super) proof_start: Duration,
     pub(super) tries: usize,
     /// The outcomes of the search's runs so far, in order.
-    pub(super) outcomes: Vec<Option<Outcome>>,
+    pub(super) outcomes: Vec<Option<Recurrence>>,
 }
 
 impl Forecast {
@@ -43,9 +43,9 @@ impl Forecast {
             });
             let fails = rate.failed > 0 && rate.failed * 2 >= rate.runs;
             Ok(Some(if fails {
-                Outcome::Failed(Default::default())
+                Recurrence::Failed(Default::default())
             } else {
-                Outcome::Passed
+                Recurrence::Passed
             }))
         };
         let search = Reducer {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::campaign::experiment::Recipe;
-use crate::verdict::absence::{Outcome, Rate, Required};
+use crate::verdict::absence::{Rate, Recurrence, Required};
 use crate::verdict::situation::Situation;
 
 /// A recipe gets the full recovery limit after this many failures with a short one.
@@ -18,7 +18,7 @@ const FULL_PASSES: usize = 3;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Tried {
     pub(super) recipe: Recipe,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: Recurrence,
     pub(super) folder: Option<PathBuf>,
     #[serde(default)]
     pub(super) reached: BTreeSet<Situation>,
@@ -36,11 +36,11 @@ impl<'a> Trials<'a> {
     }
 
     /// The runs that still count. Whatever left one without a verdict may have been fixed since.
-    pub(super) fn outcomes(self) -> Vec<(Recipe, Outcome)> {
+    pub(super) fn outcomes(self) -> Vec<(Recipe, Recurrence)> {
         let is_only_slow = self.is_only_slow();
         let runs = self.0.iter().filter(|it| match it.outcome {
-            Outcome::Broken(_) => false,
-            Outcome::Failed(_) => !(it.has_short_limit && is_only_slow),
+            Recurrence::Broken(_) => false,
+            Recurrence::Failed(_) => !(it.has_short_limit && is_only_slow),
             _ => true,
         });
         runs.map(|it| (it.recipe.clone(), it.outcome.clone())).collect()
@@ -106,9 +106,9 @@ mod tests {
         Tried {
             recipe: Recipe::example(&["kill"]),
             outcome: if fails {
-                Outcome::Failed(Default::default())
+                Recurrence::Failed(Default::default())
             } else {
-                Outcome::Passed
+                Recurrence::Passed
             },
             folder: None,
             reached: [
@@ -144,12 +144,12 @@ mod tests {
         let judged = |kinds: &[&str]| {
             Trials(&runs)
                 .required_of(&Recipe::example(kinds))
-                .judge(&Outcome::Passed.into())
+                .judge(&Recurrence::Passed.into())
         };
         assert_eq!(
             judged(&["pause"]),
-            Outcome::Missed(vec![Situation::Failover, Situation::Overlap])
+            Recurrence::Missed(vec![Situation::Failover, Situation::Overlap])
         );
-        assert_eq!(judged(&[]), Outcome::Missed(vec![Situation::Overlap]));
+        assert_eq!(judged(&[]), Recurrence::Missed(vec![Situation::Overlap]));
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::campaign::experiment::{Change, Recipe};
 use crate::finding::{Finding, Signature, includes, weaker};
-use crate::verdict::absence::{Outcome, Rate, listed};
+use crate::verdict::absence::{Rate, Recurrence, listed};
 
 /// The most files that are spared, one at a time.
 const MOST_FILES: usize = 6;
@@ -23,7 +23,7 @@ pub(super) const LONG_CALM: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone)]
 pub(super) struct Ledger {
-    pub(super) runs: Vec<(Recipe, Outcome)>,
+    pub(super) runs: Vec<(Recipe, Recurrence)>,
     /// The finding's own recipe, then each failing recipe that replaced the one before.
     pub(super) adopted: Vec<Recipe>,
 }
@@ -45,7 +45,7 @@ impl Ledger {
         self.adopted
             .iter()
             .flat_map(|recipe| self.outcomes(recipe))
-            .any(|outcome| *outcome == Outcome::Passed)
+            .any(|outcome| *outcome == Recurrence::Passed)
     }
 
     /// The recipe that shows a fix soonest. It keeps the original's nodes and load: a run in which some node serves no
@@ -59,7 +59,7 @@ impl Ledger {
             .map_or(self.best(), |(_, recipe)| recipe)
     }
 
-    pub(super) fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Outcome> {
+    pub(super) fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Recurrence> {
         let runs = self.runs.iter().filter(move |(other, _)| other == recipe);
         runs.map(|(_, outcome)| outcome)
     }
@@ -70,14 +70,14 @@ impl Ledger {
         !kinds.is_empty() && showing.all(|(other, _)| kinds.iter().all(|kind| has(other, kind)))
     }
 
-    fn has_companion(&self, outcome: &Outcome, recipe: &Recipe) -> bool {
+    fn has_companion(&self, outcome: &Recurrence, recipe: &Recipe) -> bool {
         outcome.others().iter().any(|it| self.is_companion(it, recipe))
     }
 
     /// How often a recipe has shown the finding or its companions.
     pub(super) fn rate(&self, recipe: &Recipe) -> Rate {
         let is_companion =
-            |it: &&Outcome| !matches!(it, Outcome::Failed(_)) && self.has_companion(it, recipe);
+            |it: &&Recurrence| !matches!(it, Recurrence::Failed(_)) && self.has_companion(it, recipe);
         let (companions, others): (Vec<_>, Vec<_>) = self.outcomes(recipe).partition(is_companion);
         let own = Rate::of(others);
         let runs = companions.len().min(own.failed * COMPANIONS);
@@ -93,10 +93,13 @@ impl Ledger {
             };
             rate = rate.plus(Rate::of([outcome]));
             match outcome {
-                Outcome::Passed | Outcome::PassedDespite(_) => worth += times,
+                Recurrence::Passed | Recurrence::PassedDespite(_) => worth += times,
                 // It may have hidden the finding, so it cancels a pass.
-                Outcome::AnotherBug(_) => worth -= 1.0,
-                Outcome::Failed(_) | Outcome::Missed(_) | Outcome::Inconclusive(_) | Outcome::Broken(_) => {}
+                Recurrence::AnotherBug(_) => worth -= 1.0,
+                Recurrence::Failed(_)
+                | Recurrence::Missed(_)
+                | Recurrence::Inconclusive(_)
+                | Recurrence::Broken(_) => {}
             }
         }
         (
@@ -138,7 +141,7 @@ impl Ledger {
         // Each of these has made the next run's faults longer.
         let missed = self
             .outcomes(control)
-            .filter(|it| matches!(it, Outcome::Missed(_)));
+            .filter(|it| matches!(it, Recurrence::Missed(_)));
         self.is_futile(control) && all - telling >= telling + 2 + missed.take(3).count()
     }
 
@@ -147,7 +150,7 @@ impl Ledger {
         let failed = self
             .runs
             .iter()
-            .filter(|(_, outcome)| matches!(outcome, Outcome::Failed(_)));
+            .filter(|(_, outcome)| matches!(outcome, Recurrence::Failed(_)));
         failed.map(|(recipe, _)| recipe).chain(&self.adopted[..1])
     }
 
@@ -169,7 +172,7 @@ impl Ledger {
             .alike()
             .flat_map(|recipe| self.outcomes(recipe))
             .flat_map(|outcome| match outcome {
-                Outcome::Failed(failure) => &failure.lost_files[..],
+                Recurrence::Failed(failure) => &failure.lost_files[..],
                 _ => &[],
             });
         let files = lost.filter(|file| seen.insert(*file)).take(MOST_FILES);
@@ -204,7 +207,8 @@ impl Ledger {
             }
             Change::OneTarget(_) | Change::Untriggered(_) | Change::Spare(_) | Change::Reset(_) => {}
         }
-        let fails = |it: &Outcome| matches!(it, Outcome::Failed(_)) || self.has_companion(it, self.best());
+        let fails =
+            |it: &Recurrence| matches!(it, Recurrence::Failed(_)) || self.has_companion(it, self.best());
         self.alike()
             .filter_map(|recipe| recipe.with(change))
             .any(|control| self.outcomes(&control).any(fails))

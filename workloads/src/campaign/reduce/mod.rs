@@ -31,7 +31,7 @@ use crate::record::folder::{runs_below, write_whole};
 use crate::record::origin::confirm_programs;
 use crate::record::owned;
 use crate::simulation::Onset;
-use crate::verdict::absence::{Outcome, Rate, listed};
+use crate::verdict::absence::{Rate, Recurrence, listed};
 use forecast::Forecast;
 use journal::{Trials, Tried};
 use ledger::Ledger;
@@ -279,7 +279,7 @@ fn experiment(
     let is_fair = |recipe: &Recipe| recipe.faults().iter().all(|fault| is_in_scope(system, fault));
     let mut run = |recipe: &Recipe, forecast: &Forecast| {
         if is_fair(&original) && !is_fair(recipe) {
-            return Ok(Some(Outcome::Broken("outside [scope]".to_owned())));
+            return Ok(Some(Recurrence::Broken("outside [scope]".to_owned())));
         }
         let trials = Trials(journal.entries());
         if trials.is_only_slow() && !was_slow {
@@ -376,8 +376,8 @@ fn keep_examples<'a>(runs: &'a [Tried], best: &Recipe, store: &Path) -> Option<&
             continue;
         };
         match &tried.outcome {
-            Outcome::Failed(_) if tried.recipe == *best && example.is_none() => example = Some(folder),
-            Outcome::AnotherBug(found) | Outcome::PassedDespite(found)
+            Recurrence::Failed(_) if tried.recipe == *best && example.is_none() => example = Some(folder),
+            Recurrence::AnotherBug(found) | Recurrence::PassedDespite(found)
                 if found.iter().any(|it| !others.contains(&it)) =>
             {
                 nemesis::say!("  also found {}: {}", listed(found), folder.display());

@@ -13,7 +13,7 @@ use crate::exercise::{REDUCED_SCRIPT, Script, minimize};
 use crate::finding::EXPLAINED;
 use crate::record::folder::write_whole;
 use crate::system::vary::assignments;
-use crate::verdict::absence::{Outcome, Rate, Required};
+use crate::verdict::absence::{Rate, Recurrence, Required};
 
 /// The most lines of a script that the evidence lists.
 const LISTED: usize = 30;
@@ -147,6 +147,6 @@ pub(super) fn reduce(
 }
 
 /// Whether the run neither reproduced the finding nor passed, and so is inconclusive.
-fn is_open(outcome: &Outcome) -> bool {
+fn is_open(outcome: &Recurrence) -> bool {
     !outcome.is_failure() && !outcome.is_pass()
 }

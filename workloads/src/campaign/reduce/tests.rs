@@ -37,7 +37,7 @@ fn ledger() -> Ledger {
 fn search(
     ledger: &mut Ledger,
     mut budget: f64,
-    mut outcome: impl FnMut(&Recipe) -> Outcome,
+    mut outcome: impl FnMut(&Recipe) -> Recurrence,
 ) -> (Finding, f64) {
     let mut runner = |recipe: &Recipe| {
         nemesis::FaultPlan::from_json(&recipe.plan.to_json()).expect("every plan can be run");
@@ -60,15 +60,15 @@ fn search(
 }
 
 /// A bug with this chance in each run.
-fn bug(seed: u64, chance: impl Fn(&Recipe) -> f64) -> impl FnMut(&Recipe) -> Outcome {
+fn bug(seed: u64, chance: impl Fn(&Recipe) -> f64) -> impl FnMut(&Recipe) -> Recurrence {
     let mut rng = ChaCha12Rng::seed_from_u64(seed);
     move |recipe| match rng.random_bool(chance(recipe)) {
-        true if count(recipe, "power-failure") > 0 => Outcome::Failed(Failure {
+        true if count(recipe, "power-failure") > 0 => Recurrence::Failed(Failure {
             lost_files: vec!["stats".into(), "wal".into()],
             others: Vec::new(),
         }),
-        true => Outcome::Failed(Failure::default()),
-        false => Outcome::Passed,
+        true => Recurrence::Failed(Failure::default()),
+        false => Recurrence::Passed,
     }
 }
 
@@ -192,8 +192,8 @@ fn another_bug_is_neither_followed_nor_counted_as_a_pass() {
     let mut ledger = ledger();
     let (finding, _) = search(&mut ledger, 900.0, |recipe| {
         match count(recipe, "power-failure") {
-            0 => Outcome::AnotherBug(vec![Signature::new("crash")]),
-            _ => Outcome::Failed(Failure::default()),
+            0 => Recurrence::AnotherBug(vec![Signature::new("crash")]),
+            _ => Recurrence::Failed(Failure::default()),
         }
     });
     assert_eq!(Vec::from_iter(ledger.best().kinds()), ["power-failure"]);
@@ -202,7 +202,7 @@ fn another_bug_is_neither_followed_nor_counted_as_a_pass() {
 
 #[test]
 fn bug_that_never_returns_uses_the_budget_and_has_no_evidence() {
-    let (finding, left) = search(&mut ledger(), 2000.0, |_| Outcome::Passed);
+    let (finding, left) = search(&mut ledger(), 2000.0, |_| Recurrence::Passed);
     assert!(left < 46.0, "{left}");
     assert_eq!(finding, Signature::new("lost-write").into());
 }
@@ -223,9 +223,9 @@ fn explained(seed: u64, own: &str, needed: &str, chance: f64, symptoms: &[&str])
                 .as_secs_f64();
         Ok(Some(
             match hit.map(|_| symptoms[rng.random_range(0..symptoms.len())]) {
-                None => Outcome::Passed,
-                Some(symptom) if symptom == own => Outcome::Failed(Failure::default()),
-                Some(other) => Outcome::AnotherBug(vec![Signature::new(other)]),
+                None => Recurrence::Passed,
+                Some(symptom) if symptom == own => Recurrence::Failed(Failure::default()),
+                Some(other) => Recurrence::AnotherBug(vec![Signature::new(other)]),
             },
         ))
     };
@@ -263,7 +263,7 @@ fn bug_that_needs_luck_or_has_several_symptoms_is_usually_explained_within_three
 }
 
 /// A ledger in which one power failure had these outcomes, and a kill and no fault had that of `control` three times each.
-fn recorded(outcomes: &[Outcome], control: &Outcome) -> Finding {
+fn recorded(outcomes: &[Recurrence], control: &Recurrence) -> Finding {
     let best = Recipe::example(&["power-failure"]);
     let mut ledger = Ledger::new(best.clone());
     ledger
@@ -281,10 +281,13 @@ fn recorded(outcomes: &[Outcome], control: &Outcome) -> Finding {
 #[test]
 fn symptom_belongs_to_the_bug_only_if_it_needs_the_same_faults() {
     let lost = || vec![Signature::new("lost-write")];
-    let (own, other) = (Outcome::Failed(Failure::default()), Outcome::AnotherBug(lost()));
+    let (own, other) = (
+        Recurrence::Failed(Failure::default()),
+        Recurrence::AnotherBug(lost()),
+    );
     let mixed = |owns, others| [vec![own.clone(); owns], vec![other.clone(); others]].concat();
 
-    let one = recorded(&mixed(2, 3), &Outcome::Passed);
+    let one = recorded(&mixed(2, 3), &Recurrence::Passed);
     assert_eq!(one.signature.to_string(), "lost-write needs power-failure");
     assert_eq!(one.symptoms, ["divergence", "lost-write"].map(Signature::new));
     assert!(
@@ -292,13 +295,13 @@ fn symptom_belongs_to_the_bug_only_if_it_needs_the_same_faults() {
             .contains(&"Also shows as `divergence needs power-failure`.".to_owned())
     );
 
-    let rare = recorded(&mixed(1, 20), &Outcome::Passed);
+    let rare = recorded(&mixed(1, 20), &Recurrence::Passed);
     assert_eq!(
         (rare.signature, rare.symptoms),
         (Signature::new("divergence"), vec![])
     );
 
-    let despite = Outcome::PassedDespite(lost());
+    let despite = Recurrence::PassedDespite(lost());
     assert_eq!(recorded(&mixed(2, 3), &despite).signature.needs, None);
     let two = recorded(&mixed(5, 3), &despite);
     assert_eq!(two.signature.to_string(), "divergence needs power-failure");
@@ -328,22 +331,24 @@ fn control_that_passes_despite_another_symptom_is_run_until_it_is_conclusive() {
     let other = || vec![Signature::new("divergence")];
     let mut ledger = Ledger::new(best);
     // After the first run, the other symptom is accepted and the load goes on.
-    ledger.runs.push((control.clone(), Outcome::AnotherBug(other())));
     ledger
         .runs
-        .extend(vec![(control.clone(), Outcome::PassedDespite(other())); 3]);
+        .push((control.clone(), Recurrence::AnotherBug(other())));
+    ledger
+        .runs
+        .extend(vec![(control.clone(), Recurrence::PassedDespite(other())); 3]);
     let (finding, _) = search(&mut ledger, 60.0, |recipe| {
         match (count(recipe, "torn-write"), count(recipe, "power-failure")) {
-            (0, 0) => Outcome::Passed,
-            (0, _) => Outcome::PassedDespite(other()),
-            _ => Outcome::Failed(Failure::default()),
+            (0, 0) => Recurrence::Passed,
+            (0, _) => Recurrence::PassedDespite(other()),
+            _ => Recurrence::Failed(Failure::default()),
         }
     });
     assert_eq!(finding.signature.to_string(), "lost-write needs torn-write");
 }
 
 /// Searches until the bug shows without faults, or for three minutes. A run costs 4 s besides its load.
-fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Outcome) -> (Vec<String>, Ledger) {
+fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Recurrence) -> (Vec<String>, Ledger) {
     let (mut ledger, mut left) = (Ledger::new(original.clone()), 180.0);
     let mut runner = |recipe: &Recipe| {
         let cost = recipe.length().as_secs_f64() + 4.0;

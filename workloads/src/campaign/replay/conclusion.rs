@@ -1,6 +1,6 @@
 //! The last line of a replay.
 
-use crate::verdict::absence::{Decision, Outcome, Rate, Waiver, listed};
+use crate::verdict::absence::{Decision, Rate, Recurrence, Waiver, listed};
 use crate::verdict::situation::Situation;
 
 pub(super) const REPRODUCED: &str = "REPRODUCED: the bug is still there.";
@@ -13,12 +13,12 @@ pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &
             "this finding did not come back, but there is another: {}. Fix that, or accept it with --known-bug",
             listed(other)
         ),
-        Decision::Untested(Outcome::Missed(missed)) => format!(
+        Decision::Untested(Recurrence::Missed(missed)) => format!(
             "{}, so these runs could not have shown the bug. If the fix is meant to do that, add{}",
             Vec::from_iter(missed.iter().map(Situation::no_longer)).join(", and "),
             String::from_iter(missed.iter().map(|it| format!(" --waive {it}")))
         ),
-        Decision::Untested(Outcome::Broken(error)) => format!("the system could not be tested: {error}"),
+        Decision::Untested(Recurrence::Broken(error)) => format!("the system could not be tested: {error}"),
         Decision::Untested(last) => format!("these runs could not have shown the bug. The last was {last}"),
         Decision::NotReproducedHere => "not reproduced here. The finding comes from elsewhere, and passes count only \
             after it has failed on this machine. Replay it on the unfixed system, or give that with --original"
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn conclusion_states_the_excluded_rate_or_the_missing_situation() {
-        let sold_out = Outcome::Missed(vec!["result:book:true".parse().unwrap()]);
+        let sold_out = Recurrence::Missed(vec!["result:book:true".parse().unwrap()]);
         for (decision, runs, code, parts) in [
             (
                 Decision::Gone,

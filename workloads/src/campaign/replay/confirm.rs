@@ -11,7 +11,7 @@ use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
 use crate::exercise::REDUCED_SCRIPT;
 use crate::record::folder::write_whole;
-use crate::verdict::absence::{Decision, Outcome, Required};
+use crate::verdict::absence::{Decision, Recurrence, Required};
 
 const LABEL: &str = "the finding's own run";
 /// The time for this step if the passes have used up the budget.
@@ -112,7 +112,7 @@ fn run_own(
             .insert(format!("{LABEL}, which needs a larger --budget"));
         return Ok(Decision::Gone);
     };
-    if let Some(folder) = folder.filter(|_| !matches!(run.outcome, Outcome::Broken(_))) {
+    if let Some(folder) = folder.filter(|_| !matches!(run.outcome, Recurrence::Broken(_))) {
         nemesis::say!("    report: {}", folder.join("report.html").display());
         // A known bug that the finding itself fits does not excuse it.
         let mut excuses = config.known_bugs();

@@ -15,7 +15,7 @@ use crate::crash::{Crash, CrashArgs, FindingResult, RESULTS, Summary, findings, 
 use crate::finding::{Finding, KnownBug, Signature, includes};
 use crate::record::origin;
 use crate::record::system_files::with_packed_scripts;
-use crate::verdict::absence::{Observation, Outcome, Rate};
+use crate::verdict::absence::{Observation, Rate, Recurrence};
 use crate::verdict::situation::Situation;
 
 /// A finding with this many failing states, and one for this many that were checked, did not depend on lucky timing.
@@ -158,7 +158,7 @@ impl CrashReplay {
             return Ok(None);
         };
         let Some(now) = ran.folder.as_deref().map(Summary::read).transpose()?.flatten() else {
-            return Ok((!left().is_zero()).then(|| (Outcome::Broken(ran.last_words).into(), ran.folder)));
+            return Ok((!left().is_zero()).then(|| (Recurrence::Broken(ran.last_words).into(), ran.folder)));
         };
         if !now.kinds_unchecked.is_empty() {
             self.budget
@@ -174,7 +174,7 @@ impl CrashReplay {
         });
         found.extend(joined.filter(|it| is_back(&self.bug, it)));
         found.retain(|it| it.known.is_none() || is_back(&self.bug, it));
-        let outcome = Outcome::of(
+        let outcome = Recurrence::of(
             &found,
             |it| is_back(&self.bug, it),
             &[],

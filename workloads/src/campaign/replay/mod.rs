@@ -26,7 +26,7 @@ use crate::record::folder::results_below;
 use crate::record::origin;
 use crate::simulation::Stop;
 use crate::verdict::absence::{
-    Decision, Evidence, Observation, Outcome, Rate, Required, Side, Terms, Waiver, decide, measure,
+    Decision, Evidence, Observation, Rate, Recurrence, Required, Side, Terms, Waiver, decide, measure,
 };
 use conclusion::{REPRODUCED, conclusion};
 use crash::CrashReplay;
@@ -220,7 +220,7 @@ impl<'a> RunningReplay<'a> {
             };
             match folder {
                 Some(folder) if !kept.insert(run.outcome.to_string()) => super::forget(&self.store, &folder),
-                Some(folder) if !matches!(run.outcome, Outcome::Broken(_)) => {
+                Some(folder) if !matches!(run.outcome, Recurrence::Broken(_)) => {
                     nemesis::say!("    report: {}", folder.join("report.html").display());
                 }
                 _ => {}
@@ -393,7 +393,7 @@ impl RunReplay {
                 return Ok(1);
             }
             nemesis::say!("one seed proves no fix, so counting runs");
-            if matches!(outcome, Outcome::AnotherBug(_)) {
+            if matches!(outcome, Recurrence::AnotherBug(_)) {
                 target.runs.push(outcome.into());
             }
         }

@@ -8,7 +8,7 @@ use crate::campaign::experiment::{Exact, LiveRunner, Recipe, Subject};
 use crate::config::{Settings, command_on};
 use crate::runner::run_to_stop;
 use crate::simulation::{AFTER_EXEC, Simulation, Stop};
-use crate::verdict::absence::{Outcome, Required};
+use crate::verdict::absence::{Recurrence, Required};
 
 /// Returns 0, or 2 if the run was not that of the finding.
 pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result<u8> {
@@ -53,7 +53,7 @@ pub(super) fn bring_in(mut runner: LiveRunner<'_>, recipe: &Recipe) -> Result<u8
     )? {
         runs += 1;
         match (run.outcome, folder) {
-            (Outcome::Failed(_), Some(folder)) => {
+            (Recurrence::Failed(_), Some(folder)) => {
                 let subject = Subject::open(&folder)?;
                 let mut exact =
                     Exact::open(&subject, None, runner.executor.store)?.context("a normal run")?;
@@ -64,7 +64,7 @@ pub(super) fn bring_in(mut runner: LiveRunner<'_>, recipe: &Recipe) -> Result<u8
                 );
                 return Ok(1);
             }
-            (Outcome::Broken(why), _) => anyhow::bail!(why),
+            (Recurrence::Broken(why), _) => anyhow::bail!(why),
             _ => {}
         }
     }

@@ -9,9 +9,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rand::Rng;
-use rand::rngs::ChaCha12Rng;
-
 use crate::cluster::ended;
 use crate::system::{Bindings, System};
 
@@ -34,12 +31,9 @@ fn isolated(path: &Path, system: &System) -> io::Result<String> {
     if magic != *b"\x7fELF" {
         return Ok(String::new());
     }
-    let scratch = std::env::temp_dir().join(format!(
-        "ordeal-version-{:016x}",
-        rand::make_rng::<ChaCha12Rng>().next_u64()
-    ));
-    std::fs::create_dir(&scratch)?;
-    let here = system.here.as_deref().unwrap_or(&scratch);
+    let folder = tempfile::tempdir()?;
+    let scratch = folder.path();
+    let here = system.here.as_deref().unwrap_or(scratch);
     let bound = Bindings::of(&system.params)
         .text("here", here.to_string_lossy())
         .text("data", scratch.to_string_lossy());
@@ -55,10 +49,8 @@ fn isolated(path: &Path, system: &System) -> io::Result<String> {
                 .iter()
                 .map(|(name, value)| (name, value.fill(&bound))),
         )
-        .current_dir(&scratch);
-    let version = first_line(&mut command, LIMIT);
-    std::fs::remove_dir_all(&scratch)?;
-    version
+        .current_dir(scratch);
+    first_line(&mut command, LIMIT)
 }
 
 /// The first line that `command` prints for `--version`, if it succeeds within `limit`.

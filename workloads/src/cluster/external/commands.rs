@@ -260,7 +260,7 @@ impl CommandBackend {
         bail!(
             "`{}` failed ({how}): {}",
             shell_line(words),
-            last.unwrap_or("no output")
+            crate::secrets::redact(last.unwrap_or("no output"))
         )
     }
 

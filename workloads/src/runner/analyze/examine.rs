@@ -16,7 +16,7 @@ use super::metadata::RunMetadata;
 use crate::analysis::exercise::{DumpCheck, Exercised};
 use crate::analysis::findings::{CheckedRun, PROVED_PART};
 use crate::analysis::{
-    Baseline, Conduct, Coverage, Finding, HAS_CONTROLS, Incident, Note, Plan, bypassed_links, diagnose,
+    AnomalyRecord, Baseline, Conduct, Coverage, HAS_CONTROLS, Incident, Note, Plan, bypassed_links, diagnose,
     incidents, keep_stored_recovery, missing_commits, needs_control, refused_keys_note, rule, sessions,
     shortfalls,
 };
@@ -56,7 +56,7 @@ pub(super) struct Examined {
     pub(super) assessment: Assessment,
     /// For the workload `exercise`, the script of each finding.
     pub(super) scripts: Vec<Script>,
-    pub(super) anomalies: Vec<Finding>,
+    pub(super) anomalies: Vec<AnomalyRecord>,
     pub(super) details: Details,
 }
 
@@ -261,7 +261,7 @@ impl Checking<'_> {
         conduct: &Conduct,
         assessment: &mut Assessment,
         notes: &mut Vec<String>,
-    ) -> Result<Option<Finding>> {
+    ) -> Result<Option<AnomalyRecord>> {
         assessment.add_doubts(report::undecided(Some(analysis)));
         assessment.add_doubts(self.interrupted.as_ref().map(|signal| {
             DoubtKind::Interrupted.because(format!(
@@ -280,7 +280,7 @@ impl Checking<'_> {
             };
             if let Some(sentence) = suspicion::proved(self.history, analysis, violated, check) {
                 let kind = PROVED_PART.to_owned();
-                return Ok(Some(Finding { kind, sentence }));
+                return Ok(Some(AnomalyRecord { kind, sentence }));
             }
             assessment
                 .add_doubts(suspicion::left(analysis, violated).map(|it| DoubtKind::Unconfirmed.because(it)));

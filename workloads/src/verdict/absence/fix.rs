@@ -7,7 +7,7 @@ use std::str::FromStr;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::{Observation, Outcome, Rate, Required};
+use super::{Observation, Rate, Recurrence, Required};
 use crate::finding::Signature;
 use crate::verdict::Grade;
 use crate::verdict::situation::Situation;
@@ -157,14 +157,14 @@ impl Side<'_> {
     }
 
     /// The last outcome, if so many runs in a row have neither passed nor failed that more would be wasted.
-    fn obstacle(&self, required: &Required) -> Option<Outcome> {
+    fn obstacle(&self, required: &Required) -> Option<Recurrence> {
         let outcomes = self.runs.iter().rev().map(|it| required.judge(it));
         let mut wasted = outcomes.take_while(|it| Rate::of([it]).runs == 0);
         let last = wasted.next()?;
         let limit = match last {
-            Outcome::Broken(_) => 2,
+            Recurrence::Broken(_) => 2,
             // A situation may take luck, or a longer fault.
-            Outcome::Missed(_) => 8,
+            Recurrence::Missed(_) => 8,
             _ => 5,
         };
         (wasted.count() + 1 >= limit + self.rate(required).runs).then_some(last)
@@ -177,7 +177,7 @@ pub(crate) enum Decision {
     Gone,
     AnotherBug(Vec<Signature>),
     /// The runs could not have shown the bug. The last had this outcome.
-    Untested(Outcome),
+    Untested(Recurrence),
     /// The finding is from elsewhere, and has not failed on this machine.
     NotReproducedHere,
     /// The system has failed with the same files.

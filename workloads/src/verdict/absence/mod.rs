@@ -1,7 +1,7 @@
 //! Decides that a bug is absent, for `replay`, `reduce`, known bugs and `crash`. It does no I/O and reads no clock.
 //!
 //! Invariants:
-//! - A run is a pass only if it was checked to its end ([`Outcome::of`]), and reached the situations that the failing
+//! - A run is a pass only if it was checked to its end ([`Recurrence::of`]), and reached the situations that the failing
 //!   runs had in common ([`Required`]).
 //! - Passes count only against a measured [`Rate`]. A needed fault and an interval take the same evidence.
 //! - A bug is never gone from files that have failed, or by a rate from another machine ([`decide`]).
@@ -14,7 +14,7 @@ mod required;
 mod tests;
 
 pub(crate) use fix::{Decision, Evidence, Side, Terms, Waiver, decide, measure};
-pub(crate) use outcome::{Observation, Outcome, listed};
+pub(crate) use outcome::{Observation, Recurrence, listed};
 pub(crate) use rate::Rate;
 pub(crate) use required::Required;
 

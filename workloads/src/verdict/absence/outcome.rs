@@ -10,14 +10,14 @@ use crate::verdict::situation::Situation;
 /// One run, or one exploration of `crash`.
 #[derive(Debug, Clone)]
 pub(crate) struct Observation {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: Recurrence,
     pub(crate) reached: BTreeSet<Situation>,
     /// Whether the run used a different seed and different fault times from the runs that measured the bug's rate.
     pub(crate) is_varied: bool,
 }
 
-impl From<Outcome> for Observation {
-    fn from(outcome: Outcome) -> Self {
+impl From<Recurrence> for Observation {
+    fn from(outcome: Recurrence) -> Self {
         let reached = BTreeSet::new();
         Self {
             outcome,
@@ -30,7 +30,7 @@ impl From<Outcome> for Observation {
 /// What one run showed about a finding.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Outcome {
+pub(crate) enum Recurrence {
     Failed(Failure),
     Passed,
     /// The run has only these other symptoms. It went on after them, so they hid nothing.
@@ -52,7 +52,7 @@ pub(crate) struct Failure {
     pub(crate) others: Vec<Signature>,
 }
 
-impl Outcome {
+impl Recurrence {
     /// `known` are the bugs that the user accepts. `checked` has the reason if the run is inconclusive, or was not
     /// checked to its end.
     pub(crate) fn of(
@@ -99,7 +99,7 @@ pub(crate) fn listed<'a>(signatures: impl IntoIterator<Item = &'a Signature>) ->
     Vec::from_iter(signatures.into_iter().map(|it| format!("`{it}`"))).join(", ")
 }
 
-impl std::fmt::Display for Outcome {
+impl std::fmt::Display for Recurrence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Failed(_) => f.write_str("still fails"),

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::Outcome;
+use super::Recurrence;
 
 /// The chance that a true rate is below its lower bound.
 const BOUND_RISK: f64 = 0.05;
@@ -28,10 +28,10 @@ pub(crate) struct Rate {
 }
 
 impl Rate {
-    pub(crate) fn of<'a>(outcomes: impl IntoIterator<Item = &'a Outcome>) -> Self {
-        let count = |outcome: &Outcome| match outcome {
-            Outcome::Failed(_) => Self { failed: 1, runs: 1 },
-            Outcome::Passed | Outcome::PassedDespite(_) => Self { failed: 0, runs: 1 },
+    pub(crate) fn of<'a>(outcomes: impl IntoIterator<Item = &'a Recurrence>) -> Self {
+        let count = |outcome: &Recurrence| match outcome {
+            Recurrence::Failed(_) => Self { failed: 1, runs: 1 },
+            Recurrence::Passed | Recurrence::PassedDespite(_) => Self { failed: 0, runs: 1 },
             _ => Self::default(),
         };
         outcomes.into_iter().map(count).sum()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Observation, Outcome};
+use super::{Observation, Recurrence};
 use crate::verdict::situation::Situation;
 
 /// What the failing runs had in common, apart from what the defect itself may have caused. `None` before the first.
@@ -26,11 +26,11 @@ impl Required {
         part
     }
 
-    /// The run's outcome, or [`Outcome::Missed`] if it passed without one of the situations.
-    pub(crate) fn judge(&self, run: &Observation) -> Outcome {
+    /// The run's outcome, or [`Recurrence::Missed`] if it passed without one of the situations.
+    pub(crate) fn judge(&self, run: &Observation) -> Recurrence {
         let missed = self.0.iter().flat_map(|common| common.difference(&run.reached));
         match Vec::from_iter(missed.cloned()) {
-            missed if run.outcome.is_pass() && !missed.is_empty() => Outcome::Missed(missed),
+            missed if run.outcome.is_pass() && !missed.is_empty() => Recurrence::Missed(missed),
             _ => run.outcome.clone(),
         }
     }

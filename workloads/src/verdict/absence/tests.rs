@@ -21,9 +21,9 @@ const HURRIED: Terms<'static> = Terms {
 fn observed(fails: bool, reached: &[&str]) -> Observation {
     Observation {
         outcome: if fails {
-            Outcome::Failed(Failure::default())
+            Recurrence::Failed(Failure::default())
         } else {
-            Outcome::Passed
+            Recurrence::Passed
         },
         reached: reached.iter().map(|it| it.parse().expect(it)).collect(),
         is_varied: false,
@@ -222,7 +222,7 @@ fn pass_needs_what_all_failures_reached_except_the_defect() {
             &Terms { waived, ..PATIENT },
         )
     };
-    let missed = Outcome::Missed(vec!["failover".parse().unwrap()]);
+    let missed = Recurrence::Missed(vec!["failover".parse().unwrap()]);
     assert_eq!(after(&["overlap"], &[]), (Decision::Untested(missed), 8));
     assert_eq!(after(&["overlap", "failover"], &[]), (Decision::Gone, 60));
     assert_eq!(
@@ -234,8 +234,8 @@ fn pass_needs_what_all_failures_reached_except_the_defect() {
 #[test]
 fn run_that_was_not_checked_to_its_end_is_no_pass() {
     let crash = [Finding::from(Signature::new("crash"))];
-    let unchecked = |known: &[_]| Outcome::of(&crash, |_| false, known, Err("cut short".to_owned()));
-    let broken = Outcome::Broken("no such program".to_owned());
+    let unchecked = |known: &[_]| Recurrence::of(&crash, |_| false, known, Err("cut short".to_owned()));
+    let broken = Recurrence::Broken("no such program".to_owned());
     for (outcome, expected) in [
         (
             unchecked(&[]),
@@ -244,7 +244,7 @@ fn run_that_was_not_checked_to_its_end_is_no_pass() {
         (
             unchecked(&["crash=reported".parse().unwrap()]),
             (
-                Decision::Untested(Outcome::Inconclusive("cut short".to_owned())),
+                Decision::Untested(Recurrence::Inconclusive("cut short".to_owned())),
                 5,
             ),
         ),

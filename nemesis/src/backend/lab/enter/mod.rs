@@ -486,12 +486,6 @@ fn quit(code: i32) -> ! {
 // ---- the runner ----
 
 impl LabHandle {
-    /// Whether the lab runs in a user namespace. Nodes then have no privileges on the machine, and can access
-    /// only what this user can.
-    pub fn is_unprivileged(&self) -> bool {
-        self.unprivileged
-    }
-
     pub(super) fn duplicate(&self) -> std::io::Result<LabHandle> {
         Ok(LabHandle {
             line: self.line.try_clone()?,
