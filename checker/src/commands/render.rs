@@ -15,7 +15,7 @@ pub(crate) struct Render {
     #[command(flatten)]
     source: CheckedInput,
     /// Output file, or - for standard output.
-    #[arg(long, short, value_name = "PAGE", default_value = "history.html")]
+    #[arg(long, short, value_name = "PAGE", default_value = DEFAULT_PAGE)]
     output: PathBuf,
     /// Results to show: a line of `checker check --json`, or a run's results.json. Default: check the history
     /// first.
@@ -25,6 +25,10 @@ pub(crate) struct Render {
     #[arg(long, conflicts_with = "results", conflicts_with_all = CHECK_GROUPS)]
     unjudged: bool,
 }
+
+const DEFAULT_PAGE: &str = "history.html";
+/// Marks the pages that this command has written.
+const GENERATOR: &str = r#"<meta name="generator" content="Ordeal "#;
 
 /// The argument groups that apply only when the history is checked.
 const CHECK_GROUPS: [&str; 6] = [
@@ -39,6 +43,12 @@ const CHECK_GROUPS: [&str; 6] = [
 impl Render {
     /// Renders the page. The exit code does not depend on the verdict.
     pub(crate) fn run(&self) -> Result<u8, String> {
+        let is_foreign = |page: Vec<u8>| !String::from_utf8_lossy(&page).contains(GENERATOR);
+        if self.output.as_os_str() == DEFAULT_PAGE && fs::read(DEFAULT_PAGE).is_ok_and(is_foreign) {
+            return Err(format!(
+                "{DEFAULT_PAGE} is in the way, and Ordeal did not make it: move it, or choose another file with --output"
+            ));
+        }
         if let Err(error) = write_text(&self.output, &self.draw()?) {
             return Ok(failed(&self.output, &error));
         }

@@ -9,14 +9,14 @@ use crate::system::{ErrorCode, is_elsewhere, is_unconfirmed_ack};
 
 /// Which nodes were in a connected majority, over time.
 #[derive(Debug, Clone, Default)]
-pub struct Reach {
+pub(super) struct Reach {
     /// The start of each span, and for each node whether it was in a connected majority during it.
     spans: Vec<(Nanos, Vec<bool>)>,
 }
 
 /// How many operations succeeded among those that were expected to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub struct Availability {
+pub(crate) struct Availability {
     /// Operations whose node was in a connected majority from invocation to completion.
     pub owed: u64,
     /// Of those, the ones that were `ok` or a definite mismatch.
@@ -28,7 +28,7 @@ impl Availability {}
 impl Reach {
     /// Records the state from `at` on: `sees(a, b)` is whether packets pass from node `a` to node `b`, and `up(a)`
     /// whether node `a` is running. Times must not decrease between calls.
-    pub fn change(
+    pub(super) fn change(
         &mut self,
         at: Nanos,
         nodes: usize,
@@ -58,7 +58,7 @@ impl Reach {
 
     /// The longest period before `end` in which a connected majority existed and excluded this node.
     #[must_use]
-    pub fn longest_without(&self, node: usize, end: Nanos) -> Duration {
+    pub(super) fn longest_without(&self, node: usize, end: Nanos) -> Duration {
         let (mut longest, mut since) = (0, None);
         let spans = self.spans.iter().map(|(at, in_majority)| (*at, &in_majority[..]));
         for (at, in_majority) in spans.chain([(end, &[][..])]) {
@@ -72,7 +72,7 @@ impl Reach {
 
     /// The availability of the operations invoked before `end`.
     #[must_use]
-    pub fn availability(&self, history: &History, nodes: &[String], end: Nanos) -> Availability {
+    pub(super) fn availability(&self, history: &History, nodes: &[String], end: Nanos) -> Availability {
         let mut availability = Availability::default();
         for operation in history
             .operations()

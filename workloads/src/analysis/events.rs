@@ -38,7 +38,7 @@ impl Entry {
 /// A violation reported by the online checker. The final check must confirm it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, derive_more::Display)]
 #[display("a violation was found{}", self.on_key())]
-pub struct Violated {
+pub(crate) struct Violated {
     /// The key, in histories with keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<serde_json::Value>,
@@ -73,7 +73,7 @@ impl Violated {
 
 /// A node's reported role and term.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub(crate) struct Standing {
     /// The node.
     pub node: String,
     /// The role that it reports.
@@ -85,7 +85,7 @@ pub struct Standing {
 /// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Role {
+pub(crate) enum Role {
     /// The node is the leader.
     Leader,
     /// The node is a follower or a candidate.

@@ -14,7 +14,7 @@ use crate::verdict::{Doubt, DoubtKind};
 
 /// The record of one fault in a run.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct FaultRecord {
+pub(crate) struct FaultRecord {
     /// The kind of fault, such as `partition` or `kill`.
     pub kind: String,
     /// The name under which it was requested, such as `loss` or `torn-write`.

@@ -43,16 +43,16 @@ mod timeline;
 mod versions;
 mod wrong_reads;
 
-pub use crate::record::results::{AnomalyRecord, Cause};
+pub(crate) use crate::record::results::{AnomalyRecord, Cause};
 pub(crate) use audit::{Audit, Failure, Reply, error_kind};
-pub use availability::Availability;
+pub(crate) use availability::Availability;
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED};
 pub(crate) use diagnosis::{Diagnosis, OPERATORS, anomaly_name, diagnose};
 pub(crate) use disk_loss::DiskLoss;
 pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
-pub use events::{Role, Standing, Violated};
+pub(crate) use events::{Role, Standing, Violated};
 pub(crate) use fates::Backlog;
-pub use faults::FaultRecord;
+pub(crate) use faults::FaultRecord;
 pub(crate) use faults::{FaultLog, bypassed_links};
 pub(crate) use incident::Incident;
 pub(crate) use liveness::{
@@ -65,7 +65,7 @@ pub(crate) use numbers::{count, percent};
 pub(crate) use operations::is_mutation;
 pub(crate) use recovery::incidents;
 pub(crate) use self_checks::{FATAL_LOG, is_about_io, logged_failures};
-pub use summary::Conduct;
+pub(crate) use summary::Conduct;
 pub(crate) use timeline::Timeline;
 
 use std::collections::BTreeSet;
@@ -79,13 +79,13 @@ use crate::verdict::{Doubt, DoubtKind};
 /// The field of a history's header that lists the nodes that run the user's own code, if some do not.
 pub(crate) const OWN_NODES: &str = "own_nodes";
 /// The phase in which faults are injected.
-pub const LOAD: &str = "load";
+pub(crate) const LOAD: &str = "load";
 /// The phase after the final heal.
-pub const FINAL: &str = "final";
+pub(crate) const FINAL: &str = "final";
 
 /// What a run must do to be conclusive. It is stored as `plan` in the history's header.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The fault families, each of which must take effect.
     pub faults: Vec<String>,
     /// The minimum count of each operation in each phase.
@@ -114,7 +114,7 @@ fn is_none(count: &usize) -> bool {
 
 /// The minimum number of successful operations of one kind in one phase.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Minimum {
+pub(crate) struct Minimum {
     /// The name of the phase, as used in messages.
     pub phase: String,
     /// The operation.

@@ -31,7 +31,7 @@ const NO_STATUS: &str = "exit status unknown";
 
 /// What a run did.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct Conduct {
+pub(crate) struct Conduct {
     /// `ok` and mismatch counts by phase and operation.
     pub done: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of successful writes during the load.
@@ -103,7 +103,7 @@ pub struct Conduct {
 impl Conduct {
     /// Summarizes a run from its history.
     #[must_use]
-    pub fn of(history: &History) -> Self {
+    pub(crate) fn of(history: &History) -> Self {
         let mut reader = Reader::new(history);
         for event in history.nemesis_events() {
             reader.read(event);

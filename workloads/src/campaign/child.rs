@@ -36,7 +36,7 @@ const OVERHEAD: Duration = Duration::from_secs(240);
 /// Each run has its own process group, so a terminal's Ctrl-C reaches only this process, which forwards it. A run is
 /// killed when this process dies, even by SIGKILL.
 #[derive(Debug)]
-pub struct Attempts {
+pub(crate) struct Attempts {
     program: PathBuf,
     /// Additional environment variables for the runs.
     env: BTreeMap<String, String>,
@@ -51,7 +51,7 @@ pub struct Attempts {
 
 /// A finished run.
 #[derive(Debug)]
-pub struct Ran {
+pub(crate) struct Ran {
     /// The exit code; `None` if the run was killed by a signal, for example after a timeout.
     pub code: Option<i32>,
     /// The run's directory, if it created one.
@@ -67,7 +67,7 @@ pub struct Ran {
 impl Ran {
     /// The verdict, from the exit code and the results.
     #[must_use]
-    pub fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> Verdict {
         let Some(code) = self.code else {
             return Verdict::Broken(format!("killed after {:.0?}: {}", self.took, self.last_words));
         };
@@ -95,7 +95,7 @@ impl Ran {
 
 /// How long a run with such limits may take before it counts as hung.
 #[must_use]
-pub fn bound(load: Duration, check: Duration) -> Duration {
+pub(crate) fn bound(load: Duration, check: Duration) -> Duration {
     load + check + OVERHEAD
 }
 
@@ -104,7 +104,7 @@ impl Attempts {
     ///
     /// # Errors
     /// When signals cannot be caught.
-    pub fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         Self::of(std::env::current_exe().context("cannot find the path of this program")?)
     }
 
@@ -152,13 +152,13 @@ impl Attempts {
 
     /// Whether a termination signal was received.
     #[must_use]
-    pub fn interrupted(&self) -> bool {
+    pub(crate) fn interrupted(&self) -> bool {
         *self.signals.borrow() > 0
     }
 
     /// Whether a run must be discarded because of a termination signal. A run that found a violation is kept.
     #[must_use]
-    pub fn cut_short(&self, ran: &Ran) -> bool {
+    pub(crate) fn cut_short(&self, ran: &Ran) -> bool {
         self.interrupted() && ran.verdict() != Verdict::Illegal
     }
 
@@ -168,7 +168,7 @@ impl Attempts {
     ///
     /// # Errors
     /// When the program cannot be started or waited for.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         arguments: &[String],
         store: &Path,

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 /// An append-only file of JSON entries. Its first line is the edition that all entries share.
 #[derive(Debug)]
-pub struct Journal<Entry> {
+pub(crate) struct Journal<Entry> {
     path: PathBuf,
     file: File,
     entries: Vec<Entry>,
@@ -22,7 +22,7 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
     ///
     /// # Errors
     /// When it cannot be read or written, is in use, or begins with another edition.
-    pub fn open<Edition>(path: &Path, edition: &Edition) -> Result<Self>
+    pub(crate) fn open<Edition>(path: &Path, edition: &Edition) -> Result<Self>
     where
         Edition: Serialize + DeserializeOwned + PartialEq,
     {
@@ -49,13 +49,13 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
     ///
     /// # Errors
     /// When it is in use, or cannot be written.
-    pub fn begin_anew(path: &Path) -> Result<()> {
+    pub(crate) fn begin_anew(path: &Path) -> Result<()> {
         hold(path)?.set_len(0).with_context(|| path.display().to_string())
     }
 
     /// The entries, oldest first.
     #[must_use]
-    pub fn entries(&self) -> &[Entry] {
+    pub(crate) fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
@@ -63,7 +63,7 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
     ///
     /// # Errors
     /// When the entry cannot be written.
-    pub fn keep(&mut self, entry: Entry) -> Result<()> {
+    pub(crate) fn keep(&mut self, entry: Entry) -> Result<()> {
         append(&mut self.file, &self.path, &entry)?;
         self.entries.push(entry);
         Ok(())

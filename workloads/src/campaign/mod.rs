@@ -29,16 +29,16 @@ pub(crate) mod soak;
 mod stop;
 mod tally;
 
-pub use child::{Attempts, Ran, bound};
-pub use execute::Ending;
+pub(crate) use child::{Attempts, Ran, bound};
+pub(crate) use execute::Ending;
 pub(crate) use execute::{Executor, Finished, Limit, STOPPED, Strategy, fits, timeout_of};
 pub(crate) use job::{Job, Jobs};
-pub use journal::Journal;
+pub(crate) use journal::Journal;
 pub(crate) use keep::forget;
-pub use results::{Results, Verdict};
+pub(crate) use results::{Results, Verdict};
 use series::NamedRun;
-pub use series::{Campaign, ManyArgs};
-pub use tally::{Tally, Trial};
+pub(crate) use series::{Campaign, ManyArgs};
+pub(crate) use tally::{Tally, Trial};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -53,7 +53,7 @@ use crate::system::{Bindings, System};
 
 /// The settings and programs that all runs of one journal share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Edition {
+pub(crate) struct Edition {
     /// The settings as strings, without the seed.
     pub settings: Vec<String>,
     /// By name, the SHA-256 of each program involved and of the files that it is started with, or an image id.

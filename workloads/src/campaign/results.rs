@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The verdict of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The run found a violation.
     Illegal,
     /// The run found no violation.

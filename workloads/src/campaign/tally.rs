@@ -11,7 +11,7 @@ use crate::verdict::Grade;
 
 /// A finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Trial {
+pub(crate) struct Trial {
     /// The arguments of `workloads`, which identify the run.
     pub arguments: Vec<String>,
     /// The seed.
@@ -78,7 +78,7 @@ impl Trial {
 
     /// A one-line summary.
     #[must_use]
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let verdict = self.verdict.describe(self.anomaly.as_deref());
         match self.verdict {
             Verdict::Broken(_) => verdict,
@@ -89,7 +89,7 @@ impl Trial {
 
 /// The number of runs with each verdict.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// Runs that passed.
     pub valid: usize,
     /// Runs that found a violation.
@@ -106,7 +106,7 @@ pub struct Tally {
 
 impl Tally {
     /// Counts the trials by verdict.
-    pub fn of<'a>(trials: impl IntoIterator<Item = &'a Trial>) -> Self {
+    pub(crate) fn of<'a>(trials: impl IntoIterator<Item = &'a Trial>) -> Self {
         let mut tally = Self::default();
         for trial in trials {
             match trial.verdict {
@@ -125,14 +125,14 @@ impl Tally {
 
     /// The total number of runs.
     #[must_use]
-    pub fn runs(&self) -> usize {
+    pub(crate) fn runs(&self) -> usize {
         self.valid + self.illegal + self.unknown + self.broken
     }
 
     /// The exit code of the worst verdict: 1 if a run is invalid; otherwise 255 if one has no verdict; otherwise 2 if
     /// one is unknown, nothing ran or the command was interrupted; otherwise 0. An exhausted budget does not affect it.
     #[must_use]
-    pub fn exit_code(&self, ending: &Ending) -> u8 {
+    pub(crate) fn exit_code(&self, ending: &Ending) -> u8 {
         let counts = [
             (Grade::Fail, self.illegal),
             (Grade::Broken, self.broken),
@@ -148,7 +148,7 @@ impl Tally {
 
     /// A one-line summary.
     #[must_use]
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let runs = self.runs();
         let mut line = format!(
             "{runs} run{} in {}: {} valid, {} invalid, {} unknown",

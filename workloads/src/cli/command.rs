@@ -234,7 +234,7 @@ Examples:
 
 /// Flags of `down` and `status`.
 #[derive(Debug, Clone, Args)]
-pub struct StoreArgs {
+pub(crate) struct StoreArgs {
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
@@ -242,7 +242,7 @@ pub struct StoreArgs {
 
 /// Flags of `analyze`.
 #[derive(Debug, Clone, Args)]
-pub struct AnalyzeArgs {
+pub(crate) struct AnalyzeArgs {
     /// A run's directory, or its history.jsonl
     #[arg(default_value_os_t = latest())]
     pub path: PathBuf,

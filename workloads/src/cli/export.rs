@@ -19,7 +19,7 @@ use crate::record::owned;
 
 /// Flags of `export`.
 #[derive(Debug, Clone, Args)]
-pub struct ExportArgs {
+pub(crate) struct ExportArgs {
     /// A run's directory
     #[arg(default_value_os_t = latest())]
     pub run: PathBuf,
@@ -33,7 +33,7 @@ pub struct ExportArgs {
 ///
 /// # Errors
 /// When there is no run, its history cannot be read or represented in EDN, or the files cannot be written.
-pub fn run(args: &ExportArgs) -> Result<u8> {
+pub(crate) fn run(args: &ExportArgs) -> Result<u8> {
     let history = args.run.join("history.jsonl");
     if !history.is_file() {
         bail!(

@@ -33,7 +33,7 @@ const READY: &str = "ready";
 
 /// Flags of `up`.
 #[derive(Debug, Clone, Args)]
-pub struct UpArgs {
+pub(crate) struct UpArgs {
     /// System to start: a built-in name (see `list`) or the path of a system file
     #[arg(long, default_value = "kvnode", value_name = "NAME|FILE")]
     pub system: String,
@@ -264,7 +264,7 @@ async fn serve(cluster: &Cluster, system: &System) -> Result<()> {
 ///
 /// # Errors
 /// When no cluster is running, or it does not stop.
-pub fn down(store: &Path) -> Result<()> {
+pub(crate) fn down(store: &Path) -> Result<()> {
     let (folder, file) = find(store)?;
     if is_run(&folder) {
         bail!(
@@ -309,7 +309,7 @@ pub fn down(store: &Path) -> Result<()> {
 ///
 /// # Errors
 /// When no cluster is running.
-pub fn status(store: &Path) -> Result<()> {
+pub(crate) fn status(store: &Path) -> Result<()> {
     let (folder, file) = find(store)?;
     let answer = Client::connect(&folder)?.ask(&Question::Status)?;
     let Answer::Status(status) = answer else {

@@ -44,20 +44,20 @@ use nemesis::fault::node::ClusterNode;
 use nemesis::{Nemesis, NodeId, Rejoin, Ticker, control};
 use parking_lot::Mutex;
 
-pub use crate::system::Member;
+pub(crate) use crate::system::Member;
 pub(crate) use assertion_output::assertion_files;
-pub use compose::NODES as DOCKER_NODES;
+pub(crate) use compose::NODES as DOCKER_NODES;
 pub(crate) use compose::Project;
 pub(crate) use external::{External, parse_endpoint};
 pub(crate) use lab::LabSpec;
 pub(crate) use leader::LeaderProber;
 use leader::ProberSlot;
-pub use network::enter;
+pub(crate) use network::enter;
 pub(crate) use network::{Isolation, LabNetwork, NOT_ON_LOOPBACK, is_link_fault, loopback_reason};
 pub(crate) use programs::programs_folder;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
-pub use replicas::{ReplicaState, divergences};
+pub(crate) use replicas::{ReplicaState, divergences};
 pub(crate) use restartable::{Boot, Restartable};
 pub(crate) use roles::LivenessProbe;
 pub(crate) use spec::ClusterSpec;
@@ -85,7 +85,7 @@ const SETUP_SILENCE: Duration = Duration::from_secs(3);
 const LOG_LINES: usize = 10;
 
 /// A running cluster. Dropping it shuts it down.
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// The nodes in order, except that those that serve clients come first.
     pub members: Vec<Member>,
     /// Injects and heals faults.
@@ -235,7 +235,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If this build lacks the driver, or the client cannot be set up.
-    pub fn client(&self, system: &System, patience: Duration) -> Result<Client, ClientError> {
+    pub(crate) fn client(&self, system: &System, patience: Duration) -> Result<Client, ClientError> {
         let client = match (&self.programs, self.deployment.network()) {
             (Some(programs), _) => Client::of_programs(programs.clone(), system, patience)?,
             (None, Some(network)) => Client::inside(network, patience)?,
@@ -259,7 +259,7 @@ impl Cluster {
 
     /// The last lines of a node's log, each on a line of its own.
     #[must_use]
-    pub fn log_tail(&self, node: &NodeId) -> String {
+    pub(crate) fn log_tail(&self, node: &NodeId) -> String {
         let lines = self.deployment.log_tail(node, LOG_LINES);
         lines
             .iter()
@@ -278,7 +278,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If a node dies or is not ready in time. The message names the node and shows the end of its log.
-    pub async fn wait_ready(&self, system: &System, client: &Client) -> Result<()> {
+    pub(crate) async fn wait_ready(&self, system: &System, client: &Client) -> Result<()> {
         self.wait_ready_within(system, client, system.ready_within())
             .await
     }
@@ -287,7 +287,12 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::wait_ready`].
-    pub async fn wait_ready_within(&self, system: &System, client: &Client, within: Duration) -> Result<()> {
+    pub(crate) async fn wait_ready_within(
+        &self,
+        system: &System,
+        client: &Client,
+        within: Duration,
+    ) -> Result<()> {
         self.start_in_turn(system, client, within).await?;
         self.await_roles(within).await?;
         let deadline = Instant::now() + within;
@@ -393,7 +398,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The last error of each node.
-    pub async fn set_up(&self, system: &System, client: &Client) -> Result<()> {
+    pub(crate) async fn set_up(&self, system: &System, client: &Client) -> Result<()> {
         self.operator.connect(client);
         self.send_setup(system, client).await?;
         let nodes = self.serving().iter().map(|member| member.client);
@@ -443,13 +448,13 @@ impl Cluster {
     }
 
     /// Shuts the cluster down, leaving no process, namespace or file outside the run's folder.
-    pub fn stop(mut self) {
+    pub(crate) fn stop(mut self) {
         self.end();
     }
 
     /// The folder of the run whose cluster this is.
     #[must_use]
-    pub fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         self.file.parent().unwrap_or(Path::new("."))
     }
 

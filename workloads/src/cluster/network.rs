@@ -36,7 +36,7 @@ pub(crate) enum LabNetwork {
 ///
 /// # Errors
 /// If this machine does not support the lab. The message says how to enable it.
-pub fn enter() -> Result<LabHandle> {
+pub(crate) fn enter() -> Result<LabHandle> {
     lab::enter().with_context(refusal)
 }
 

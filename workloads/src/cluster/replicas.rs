@@ -15,7 +15,7 @@ const LONGEST_STATE: usize = 64;
 
 /// The state that a replica reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaState {
+pub(crate) struct ReplicaState {
     /// The node.
     pub node: String,
     /// The index of the last applied log entry.
@@ -27,7 +27,7 @@ pub struct ReplicaState {
 impl Cluster {
     /// Polls the replicas through `[state]` until all report the same applied index or `patience` expires, and
     /// returns their states.
-    pub async fn replica_states(
+    pub(crate) async fn replica_states(
         &self,
         system: &System,
         client: &Client,
@@ -120,7 +120,7 @@ async fn level<'a, F: Future<Output = Option<(u64, String)>>>(
 
 /// Groups of replicas whose states differ at the same applied index.
 #[must_use]
-pub fn divergences(states: &[ReplicaState]) -> Vec<(u64, Vec<(String, String)>)> {
+pub(crate) fn divergences(states: &[ReplicaState]) -> Vec<(u64, Vec<(String, String)>)> {
     let mut by_index = BTreeMap::<u64, Vec<(String, String)>>::new();
     for state in states {
         by_index

@@ -27,7 +27,7 @@ const SIMULATION: &str = "Simulation";
 
 /// Where a cluster runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum ClusterKind {
+pub(crate) enum ClusterKind {
     /// Local processes in Linux namespaces; needs no root and no other software.
     Lab,
     /// The containers of docker-compose.yml; needs Docker, and root for iptables.
@@ -54,7 +54,7 @@ fn cluster_kind() -> impl TypedValueParser<Value = ClusterKind> {
 
 /// Flags of `run`.
 #[derive(Debug, Clone, Args)]
-pub struct RunArgs {
+pub(crate) struct RunArgs {
     /// System under test: a built-in name (see `list`) or the path of a system file
     #[arg(long, default_value = "kvnode", value_name = "NAME|FILE")]
     pub system: String,

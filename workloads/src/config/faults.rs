@@ -380,7 +380,7 @@ pub(super) fn can_find_leader(system: &System) -> bool {
 
 /// Whether `name` is accepted by `--nemesis`: a fault, a family, a preset, a fault on one node, or `none`.
 #[must_use]
-pub fn is_fault(name: &str) -> bool {
+pub(crate) fn is_fault(name: &str) -> bool {
     name == "none"
         || specs_named(name).is_some()
         || Preset::named(name).is_some()

@@ -33,11 +33,11 @@ use crate::simulation::Simulation;
 use crate::system::{DurationRange, System};
 use crate::workload::{AnyWorkload, OwnWorkload, Phase, Reserved, Weighed};
 
-pub use args::{ClusterKind, RunArgs};
+pub(crate) use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, workload};
 pub(crate) use display::command_on;
 pub(crate) use exercise::rebuilds;
-pub use faults::{DEFAULT_FAULTS, is_fault};
+pub(crate) use faults::{DEFAULT_FAULTS, is_fault};
 pub(crate) use faults::{
     LeftOut, fuse_error, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
     simulates_disk,
@@ -45,7 +45,7 @@ pub(crate) use faults::{
 pub(crate) use fit::{prefers_write_once, unsupported_by};
 pub(crate) use jobs::{JobOptions, Privilege, require_lab};
 pub(crate) use omitted::SHAPING_FLAGS;
-pub use placement::Placement;
+pub(crate) use placement::Placement;
 
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
 pub(crate) const LONGEST_LOAD: Duration = Duration::from_secs(300);

@@ -17,7 +17,7 @@ use crate::system::{DriverKind, System};
 /// Flags of `run`, `soak`, `matrix` and `doctor` that name a cluster of the user's own.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 #[group(skip)]
-pub struct Placement {
+pub(crate) struct Placement {
     /// Test a running cluster at these addresses, using only keys under a fresh prefix. Faults are injected only if the
     /// system file has [external.ssh] or [external.commands]
     #[arg(

@@ -13,10 +13,10 @@ use super::{Context, Generator, Invocation, Next};
 use crate::system::Outcome;
 
 /// A generator of any kind.
-pub type AnyGenerator = Box<dyn Generator>;
+pub(crate) type AnyGenerator = Box<dyn Generator>;
 
 /// Chooses among several generators at random, by weight. One that has ended is no longer chosen.
-pub struct Mix {
+pub(crate) struct Mix {
     rng: ChaCha12Rng,
     parts: Vec<(u32, AnyGenerator)>,
     /// The (part, worker) pairs for which the part has ended.
@@ -31,7 +31,7 @@ impl Mix {
     /// # Panics
     /// When all weights are zero.
     #[must_use]
-    pub fn new(seed: u64, parts: Vec<(u32, AnyGenerator)>) -> Self {
+    pub(crate) fn new(seed: u64, parts: Vec<(u32, AnyGenerator)>) -> Self {
         assert!(
             parts.iter().any(|(weight, _)| *weight > 0),
             "a mix needs a weight"
@@ -79,7 +79,7 @@ impl Generator for Mix {
 }
 
 /// Runs generators in sequence. Each worker moves to the next part as soon as the current one has ended for it.
-pub struct Then {
+pub(crate) struct Then {
     parts: Vec<AnyGenerator>,
     at: BTreeMap<usize, usize>,
 }
@@ -87,7 +87,7 @@ pub struct Then {
 impl Then {
     /// These parts in this order.
     #[must_use]
-    pub fn new(parts: Vec<AnyGenerator>) -> Self {
+    pub(crate) fn new(parts: Vec<AnyGenerator>) -> Self {
         Self {
             parts,
             at: BTreeMap::new(),
@@ -116,7 +116,7 @@ impl Generator for Then {
 }
 
 /// Assigns some workers to one generator, and the rest to another.
-pub struct Reserve {
+pub(crate) struct Reserve {
     workers: usize,
     some: AnyGenerator,
     rest: AnyGenerator,
@@ -125,7 +125,7 @@ pub struct Reserve {
 impl Reserve {
     /// The first `workers` workers do `some`, all others `rest`.
     #[must_use]
-    pub fn new(workers: usize, some: AnyGenerator, rest: AnyGenerator) -> Self {
+    pub(crate) fn new(workers: usize, some: AnyGenerator, rest: AnyGenerator) -> Self {
         Self { workers, some, rest }
     }
 
@@ -149,7 +149,7 @@ impl Generator for Reserve {
 }
 
 /// Restricts a generator to the operations named `f`.
-pub struct Only<G> {
+pub(crate) struct Only<G> {
     inner: G,
     f: &'static str,
 }
@@ -157,7 +157,7 @@ pub struct Only<G> {
 impl<G> Only<G> {
     /// Keeps only the operations of `inner` that are named `f`.
     #[must_use]
-    pub fn new(inner: G, f: &'static str) -> Self {
+    pub(crate) fn new(inner: G, f: &'static str) -> Self {
         Self { inner, f }
     }
 }
@@ -173,17 +173,17 @@ impl<G: Generator> Generator for Only<G> {
 }
 
 /// A shared generator: all clones use the same state.
-pub struct Shared<G: ?Sized>(Arc<Mutex<G>>);
+pub(crate) struct Shared<G: ?Sized>(Arc<Mutex<G>>);
 
 impl<G> Shared<G> {
     /// Shares `inner`.
     #[must_use]
-    pub fn new(inner: G) -> Self {
+    pub(crate) fn new(inner: G) -> Self {
         Self(Arc::new(Mutex::new(inner)))
     }
 
     /// Locks the generator for reading.
-    pub fn look(&self) -> impl std::ops::Deref<Target = G> {
+    pub(crate) fn look(&self) -> impl std::ops::Deref<Target = G> {
         self.0.lock()
     }
 
@@ -214,7 +214,7 @@ impl<G: Generator + ?Sized> Generator for Shared<G> {
 }
 
 /// Ends after a fixed number of operations.
-pub struct Limit<G> {
+pub(crate) struct Limit<G> {
     inner: G,
     left: u64,
 }
@@ -222,7 +222,7 @@ pub struct Limit<G> {
 impl<G> Limit<G> {
     /// At most `operations` operations of `inner`.
     #[must_use]
-    pub fn new(inner: G, operations: u64) -> Self {
+    pub(crate) fn new(inner: G, operations: u64) -> Self {
         Self {
             inner,
             left: operations,

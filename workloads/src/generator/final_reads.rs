@@ -19,7 +19,7 @@ const LEFT_ALONE_NS: u64 = 200_000_000;
 ///
 /// This detects lost writes that no read during the load happened to observe.
 #[derive(Debug)]
-pub struct FinalReads {
+pub(crate) struct FinalReads {
     /// Per node, the reads that remain.
     left: Vec<VecDeque<Invocation>>,
     /// Per node, the number of reads in flight.
@@ -40,7 +40,7 @@ impl FinalReads {
     /// Performs `reads(node)` through each of `nodes` nodes, starting at `now`. Gives up on a node after `patience`
     /// without a successful read, and on all nodes at `deadline`. Times are on the run's clock.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         reads: impl Fn(usize) -> Vec<Invocation>,
         nodes: usize,
         now: Nanos,
@@ -88,7 +88,7 @@ impl FinalReads {
 
     /// How many reads never succeeded.
     #[must_use]
-    pub fn unread(&self) -> usize {
+    pub(crate) fn unread(&self) -> usize {
         let left = |node: usize| self.left[node].iter().filter(move |read| self.is_due(node, read));
         (0..self.left.len())
             .map(|node| left(node).count() + self.open[node])

@@ -15,7 +15,7 @@ use crate::system::Outcome;
 
 /// The operations that a key receives. A key never changes its kind, which keeps its subhistory simple to check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// `get` and `set`.
     Plain,
     /// `get`, `set` and `cas`.
@@ -58,7 +58,7 @@ impl Kind {
 
 /// Options of a [`Mixed`] generator.
 #[derive(Debug, Clone, PartialEq)]
-pub struct MixedOptions {
+pub(crate) struct MixedOptions {
     /// The seed for every random choice.
     pub seed: u64,
     /// How many keys are in use at any time; at least 1.
@@ -111,7 +111,7 @@ const LATE_MS: std::ops::Range<u64> = 500..4_000;
 /// same value: at most one of those may succeed. What is appended is unique for its key and ends in a comma,
 /// so that a string shows which appends were applied, how often, and in which order.
 #[derive(Debug)]
-pub struct Mixed {
+pub(crate) struct Mixed {
     options: MixedOptions,
     rng: ChaCha12Rng,
     deck: Deck,
@@ -156,7 +156,7 @@ impl Mixed {
     /// # Panics
     /// When `keys` or `operations_per_key` is 0, or all weights are zero.
     #[must_use]
-    pub fn new(options: MixedOptions) -> Self {
+    pub(crate) fn new(options: MixedOptions) -> Self {
         assert!(
             options.keys > 0 && options.operations_per_key > 0,
             "a mix needs keys and operations"
@@ -181,7 +181,7 @@ impl Mixed {
 
     /// The names of all keys used so far, oldest first.
     #[must_use]
-    pub fn keys_used(&self) -> Vec<String> {
+    pub(crate) fn keys_used(&self) -> Vec<String> {
         self.window.used()
     }
 
@@ -211,7 +211,7 @@ impl Mixed {
 impl MixedOptions {
     /// Share of each operation, 0 to 1.
     #[must_use]
-    pub fn shares(&self) -> Vec<(&'static str, f64)> {
+    pub(crate) fn shares(&self) -> Vec<(&'static str, f64)> {
         let changes = 1.0 - self.reads;
         // Keys that grow retire after half as many operations, so their kinds count half.
         let mut sums: std::collections::BTreeMap<&'static str, f64> = [("get", self.reads)].into();

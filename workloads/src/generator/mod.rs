@@ -18,14 +18,14 @@ mod unused;
 mod window;
 mod zipf;
 
-pub use choice::{KeyChoice, Places};
-pub use compose::{AnyGenerator, Limit, Mix, Only, Reserve, Shared, Then};
-pub use final_reads::FinalReads;
-pub use mixed::{Kind, Mixed, MixedOptions};
-pub use pace::{Arrivals, Pace, Paced, TimeLimit};
+pub(crate) use choice::{KeyChoice, Places};
+pub(crate) use compose::{AnyGenerator, Limit, Mix, Only, Reserve, Shared, Then};
+pub(crate) use final_reads::FinalReads;
+pub(crate) use mixed::{Kind, Mixed, MixedOptions};
+pub(crate) use pace::{Arrivals, Pace, Paced, TimeLimit};
 pub(crate) use unused::{Unused, key_number};
-pub use window::Window;
-pub use zipf::Zipf;
+pub(crate) use window::Window;
+pub(crate) use zipf::Zipf;
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use crate::system::Outcome;
 
 /// How to handle operations that become due while every worker is busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pace {
+pub(crate) enum Pace {
     /// Closed loop: they are skipped, so a stalled system gets fewer requests.
     Closed,
     /// Open loop: they are sent late, and their latency counts from their scheduled start. This avoids coordinated
@@ -21,7 +21,7 @@ pub enum Pace {
 
 /// How operations are spaced at a given rate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, derive_more::Display)]
-pub enum Arrivals {
+pub(crate) enum Arrivals {
     /// At equal intervals.
     #[default]
     #[display("even")]
@@ -54,7 +54,7 @@ const LONGEST_GAP_NS: f64 = 1e6;
 
 /// At most `rate` operations a second.
 #[derive(Debug)]
-pub struct Paced<G> {
+pub(crate) struct Paced<G> {
     inner: G,
     pace: Pace,
     arrivals: Arrivals,
@@ -76,7 +76,7 @@ impl<G> Paced<G> {
     /// # Panics
     /// When `rate` is not a positive number.
     #[must_use]
-    pub fn new(inner: G, pace: Pace, rate: f64) -> Self {
+    pub(crate) fn new(inner: G, pace: Pace, rate: f64) -> Self {
         assert!(rate.is_finite() && rate > 0.0, "a rate is a positive number");
         Self {
             inner,
@@ -95,7 +95,7 @@ impl<G> Paced<G> {
 
     /// Sets the spacing, keeping the mean rate. `seed` determines random intervals.
     #[must_use]
-    pub fn arriving(self, arrivals: Arrivals, seed: u64) -> Self {
+    pub(crate) fn arriving(self, arrivals: Arrivals, seed: u64) -> Self {
         Self {
             arrivals,
             rng: ChaCha12Rng::seed_from_u64(seed),
@@ -114,7 +114,7 @@ impl<G> Paced<G> {
     /// Schedules operations from `begin` up to but excluding `end`, on the run's clock. It never draws an operation
     /// from `inner` that it would drop. An open loop still sends its backlog after `end`.
     #[must_use]
-    pub fn between(self, begin: Nanos, end: Nanos) -> Self {
+    pub(crate) fn between(self, begin: Nanos, end: Nanos) -> Self {
         Self {
             due_ns: begin.0 as f64,
             end_ns: end.0 as f64,
@@ -193,7 +193,7 @@ impl<G: Generator> Generator for Paced<G> {
 
 /// Ends when an operation would be due at `end` or later.
 #[derive(Debug)]
-pub struct TimeLimit<G> {
+pub(crate) struct TimeLimit<G> {
     inner: G,
     end: Nanos,
 }
@@ -201,7 +201,7 @@ pub struct TimeLimit<G> {
 impl<G> TimeLimit<G> {
     /// Runs `inner` until `end` on the run's clock.
     #[must_use]
-    pub fn new(inner: G, end: Nanos) -> Self {
+    pub(crate) fn new(inner: G, end: Nanos) -> Self {
         Self { inner, end }
     }
 }

@@ -9,7 +9,7 @@ use crate::system::Outcome;
 ///
 /// Using few keys at a time creates contention. Retiring them early keeps each key's history small enough to check.
 #[derive(Debug)]
-pub struct Window<K> {
+pub(crate) struct Window<K> {
     slots: Vec<Slot<K>>,
     places: Places,
     /// For each key so far, by its number, the last value that was chosen for it.
@@ -30,7 +30,7 @@ impl<K> Window<K> {
     ///
     /// # Panics
     /// When `size` is 0.
-    pub fn new(size: usize, choice: KeyChoice, mut fresh: impl FnMut() -> (K, u32)) -> Self {
+    pub(crate) fn new(size: usize, choice: KeyChoice, mut fresh: impl FnMut() -> (K, u32)) -> Self {
         assert!(size > 0, "a load needs keys");
         let mut window = Self {
             slots: Vec::with_capacity(size),
@@ -49,12 +49,12 @@ impl<K> Window<K> {
     }
 
     /// Draws the index of a key in use. A hot key retires sooner, and its replacement is equally hot.
-    pub fn draw(&self, rng: &mut impl Rng) -> usize {
+    pub(crate) fn draw(&self, rng: &mut impl Rng) -> usize {
         self.places.draw(rng)
     }
 
     /// Uses the key at `place` for one operation. If it has retired, it is first replaced by a `fresh` one.
-    pub fn take(&mut self, place: usize, fresh: impl FnOnce() -> (K, u32)) -> (&str, &mut K) {
+    pub(crate) fn take(&mut self, place: usize, fresh: impl FnOnce() -> (K, u32)) -> (&str, &mut K) {
         let (name, key, _) = self.take_numbered(place, fresh);
         (name, key)
     }
@@ -75,7 +75,7 @@ impl<K> Window<K> {
 
     /// The index of the first key in use that `fits`, searching from `place` and wrapping around. If none fits, a
     /// `fresh` key replaces the one at `place`.
-    pub fn find(
+    pub(crate) fn find(
         &mut self,
         place: usize,
         fits: impl Fn(&K) -> bool,
@@ -90,7 +90,7 @@ impl<K> Window<K> {
     }
 
     /// The state of a key, if it is still in use.
-    pub fn known(&mut self, name: &str) -> Option<&mut K> {
+    pub(crate) fn known(&mut self, name: &str) -> Option<&mut K> {
         let slot = self.slots.iter_mut().find(|slot| slot.name == name);
         slot.map(|slot| &mut slot.key)
     }
@@ -107,7 +107,7 @@ impl<K> Window<K> {
 
     /// The names of all keys used so far, oldest first.
     #[must_use]
-    pub fn used(&self) -> Vec<String> {
+    pub(crate) fn used(&self) -> Vec<String> {
         (0..self.last_values.len())
             .map(|number| format!("k{number}"))
             .collect()

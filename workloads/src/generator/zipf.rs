@@ -6,7 +6,7 @@ use rand::{Rng, RngExt};
 ///
 /// It uses binary search in the cumulative weights, which is exact, and fast enough for a few thousand keys.
 #[derive(Debug, Clone)]
-pub struct Zipf {
+pub(crate) struct Zipf {
     sums: Vec<f64>,
 }
 
@@ -16,7 +16,7 @@ impl Zipf {
     /// # Panics
     /// When `numbers` is 0, or the exponent is not finite.
     #[must_use]
-    pub fn new(numbers: usize, exponent: f64) -> Self {
+    pub(crate) fn new(numbers: usize, exponent: f64) -> Self {
         assert!(numbers > 0 && exponent.is_finite(), "a choice needs numbers");
         let mut sum = 0.0;
         let sums = (1..=numbers).map(|place| {
@@ -27,7 +27,7 @@ impl Zipf {
     }
 
     /// The next number.
-    pub fn draw(&self, rng: &mut impl Rng) -> usize {
+    pub(crate) fn draw(&self, rng: &mut impl Rng) -> usize {
         let all = self.sums.last().copied().unwrap_or(1.0);
         let share = rng.random::<f64>() * all;
         self.sums

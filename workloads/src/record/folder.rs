@@ -57,7 +57,7 @@ pub(crate) fn links_named(store: &Path, name: &'static str) -> impl Iterator<Ite
 
 /// The folder of one run.
 #[derive(Debug, Clone)]
-pub struct RunDir {
+pub(crate) struct RunDir {
     root: PathBuf,
     path: PathBuf,
 }
@@ -68,7 +68,7 @@ impl RunDir {
     ///
     /// # Errors
     /// When the results directory cannot be written, or a file of the user's is in the place of a link.
-    pub fn create(root: &Path, test: &str, started: jiff::Timestamp) -> Result<Self> {
+    pub(crate) fn create(root: &Path, test: &str, started: jiff::Timestamp) -> Result<Self> {
         let what = || {
             format!(
                 "cannot write to the results directory {} (choose another with --store)",
@@ -110,13 +110,13 @@ impl RunDir {
 
     /// The directory's absolute path.
     #[must_use]
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// A file or folder of the run.
     #[must_use]
-    pub fn join(&self, name: impl AsRef<Path>) -> PathBuf {
+    pub(crate) fn join(&self, name: impl AsRef<Path>) -> PathBuf {
         self.path.join(name)
     }
 
@@ -124,7 +124,7 @@ impl RunDir {
     ///
     /// # Errors
     /// When it cannot be created.
-    pub fn node(&self, name: &str) -> io::Result<PathBuf> {
+    pub(crate) fn node(&self, name: &str) -> io::Result<PathBuf> {
         let path = self.path.join(name);
         fs::create_dir_all(&path)?;
         Ok(path)
@@ -134,7 +134,7 @@ impl RunDir {
     ///
     /// # Errors
     /// When the links cannot be changed.
-    pub fn finish(&self) -> Result<PathBuf> {
+    pub(crate) fn finish(&self) -> Result<PathBuf> {
         link_names("latest").try_for_each(|name| link(&self.root, &name, &self.path))?;
         self.release()?;
         Ok(self.root.join("latest"))
@@ -144,7 +144,7 @@ impl RunDir {
     ///
     /// # Errors
     /// When the link cannot be removed.
-    pub fn release(&self) -> io::Result<()> {
+    pub(crate) fn release(&self) -> io::Result<()> {
         for current in link_names("current").map(|name| self.root.join(name)) {
             if fs::read_link(&current).is_ok_and(|target| self.root.join(target) == self.path) {
                 // A parallel run may have replaced the link and then removed it since the check above, so a failure to
@@ -231,7 +231,7 @@ pub(crate) fn folders(folder: &Path) -> Vec<PathBuf> {
 ///
 /// # Errors
 /// When the file cannot be written, or one of the user's is in its place.
-pub fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
+pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
     let mut options = fs::File::options();
     options.write(true).create_new(true).mode(0o600);
     owned::replace(path, |aside| options.open(aside)?.write_all(bytes))

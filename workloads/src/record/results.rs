@@ -64,7 +64,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
 /// An anomaly outside the history, such as a crashed node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct AnomalyRecord {
+pub(crate) struct AnomalyRecord {
     /// A short name, such as `crash` or `divergence`.
     pub kind: String,
     /// A human-readable description.
@@ -74,7 +74,7 @@ pub struct AnomalyRecord {
 /// The name of a violation, and its cause if the run's evidence establishes one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Cause {
+pub(crate) struct Cause {
     /// A short name: `stale-read`, `lost-after-power-failure`, `divergence`, `crash`, ...
     pub class: String,
     /// The kind of bug in words, or `cannot tell from this run`.

@@ -10,7 +10,7 @@ use super::series::Group;
 /// The statistics of a run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Figures {
+pub(crate) struct Figures {
     /// All operations.
     pub all: Figure,
     /// The operations of each kind, by name.
@@ -22,7 +22,7 @@ pub struct Figures {
 /// The counts and latencies of a group of operations.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Figure {
+pub(crate) struct Figure {
     /// The number of operations that succeeded.
     pub ok: u64,
     /// The number of cas operations that found another value.
@@ -59,7 +59,7 @@ impl Figure {
 
 /// Computes the statistics of a run.
 #[must_use]
-pub fn figures(input: &ReportInput<'_>) -> Figures {
+pub(crate) fn figures(input: &ReportInput<'_>) -> Figures {
     let series = input.series();
     Figures {
         all: Figure::of(&series.all),

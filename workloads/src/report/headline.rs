@@ -15,7 +15,7 @@ use super::counterexample::{Look, ProofOperation, counterexample, moments, shown
 use super::escape::shortened;
 use super::promise::{OF_DUMPS, kept, promise};
 use super::scale::{clock, duration, seconds};
-use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count, life};
+use super::{AnomalyRecord, Details, FollowUp, ReportInput, RunOutcome, context, count, life};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::exercise::DumpCheck;
 use crate::analysis::{Conduct, Coverage, Diagnosis, Violated};
@@ -240,7 +240,7 @@ impl Brief {
     }
 
     /// Describes a finding that has no counterexample.
-    fn finding(&mut self, input: &ReportInput<'_>, details: &Details, finding: &Finding) {
+    fn finding(&mut self, input: &ReportInput<'_>, details: &Details, finding: &AnomalyRecord) {
         let Some(incident) = (details.incidents.iter())
             .find(|it| it.finding.kind == finding.kind)
             .cloned()

@@ -64,7 +64,7 @@ pub(crate) fn html(input: &ReportInput<'_>, details: &Details) -> String {
 
 /// The page's chart "The run over time" as a standalone SVG file, for a wiki or an issue.
 #[must_use]
-pub fn plot(input: &ReportInput<'_>) -> String {
+pub(crate) fn plot(input: &ReportInput<'_>) -> String {
     let proof = counterexample(input).map(operations).unwrap_or_default();
     let drawing = charts::explained(&input.series(), &overview(input, &proof));
     drawing

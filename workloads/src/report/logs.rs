@@ -12,7 +12,7 @@ use crate::secrets::redact;
 
 /// The part of a log that a report shows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LogExcerpt {
+pub(crate) struct LogExcerpt {
     /// The lines with timestamps around the violation; empty if there was no violation, or nothing was logged then.
     pub around: Vec<String>,
     /// The number of earlier lines around the violation that were omitted.
@@ -45,7 +45,7 @@ impl LogExcerpt {
     ///
     /// # Errors
     /// When the log cannot be read.
-    pub fn read(log: impl Read + Seek, window: Option<(Timestamp, Timestamp)>) -> io::Result<Self> {
+    pub(crate) fn read(log: impl Read + Seek, window: Option<(Timestamp, Timestamp)>) -> io::Result<Self> {
         Self::read_in(log, window, &TimeZone::system())
     }
 

@@ -57,19 +57,19 @@ use checker::{Analysis, Verdict};
 use crate::analysis::{Availability, Cause};
 use crate::verdict::{Assessment, Doubt, DoubtKind, Validity};
 
-pub use crate::analysis::AnomalyRecord;
+pub(crate) use crate::analysis::AnomalyRecord;
 pub(crate) use crate::analysis::{count, percent};
 pub(crate) use details::{Details, FollowUp};
 pub(crate) use escape::{Escaped, markdown};
 pub(crate) use exhibits::{Captured, Exhibits};
-pub use figures::{Figure, Figures, figures};
+pub(crate) use figures::{Figure, Figures, figures};
 pub(crate) use headline::Brief;
 pub(crate) use html::{html, plot};
 pub(crate) use junit::{junit, junit_of_one};
 pub(crate) use log_digest::{LogDigest, Moments};
 pub(crate) use log_ending::{FAILURES, SURVIVED, log_ending};
 pub(crate) use log_leads::LogLead;
-pub use logs::LogExcerpt;
+pub(crate) use logs::LogExcerpt;
 pub(crate) use onset::OnsetDetails;
 pub(crate) use shell::{STYLE, document, hash_source};
 pub(crate) use subject::Subject;
@@ -80,7 +80,7 @@ pub(crate) const ROLES: &str = "roles";
 
 /// The input of every report.
 #[derive(Debug, Clone, Copy)]
-pub struct ReportInput<'a> {
+pub(crate) struct ReportInput<'a> {
     /// The recorded history.
     pub history: &'a History,
     /// The checker's result; `None` if the history could not be checked.
@@ -91,7 +91,7 @@ pub struct ReportInput<'a> {
 
 /// Information about a run, apart from its history.
 #[derive(Debug, Clone, Default)]
-pub struct RunInfo {
+pub(crate) struct RunInfo {
     /// The system and the workload, as in `kvnode register`.
     pub name: String,
     /// The start time, in RFC 3339 format.
@@ -130,7 +130,7 @@ pub struct RunInfo {
 
 /// One node.
 #[derive(Debug, Clone, Default)]
-pub struct NodeReport {
+pub(crate) struct NodeReport {
     /// Its name.
     pub name: String,
     /// The address at which it served clients.
@@ -143,7 +143,7 @@ pub struct NodeReport {
 
 /// A node's role during an interval.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeState {
+pub(crate) struct NodeState {
     /// The node's name.
     pub node: String,
     /// The start of the interval.
@@ -158,7 +158,7 @@ pub struct NodeState {
 
 /// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     /// The node is the leader.
     Leader,
     /// The node is a follower, or is looking for a leader.
@@ -179,7 +179,7 @@ impl Role {
 
 /// One fault, from its injection until it was healed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FaultSpan {
+pub(crate) struct FaultSpan {
     /// The family, such as `partition`, `kill` or `pause`. It determines the colour.
     pub kind: String,
     /// The fault and its targets, such as `partition n1 | n2, n3`.
@@ -200,7 +200,7 @@ pub struct FaultSpan {
 
 /// The overall verdict of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RunOutcome {
+pub(crate) enum RunOutcome {
     /// No violation was found, and the run is conclusive.
     Valid,
     /// No violation was found, but the run is inconclusive.

@@ -15,7 +15,7 @@ use crate::finding::Signature;
 use crate::verdict::{Assessment, DoubtKind};
 
 use super::{
-    Brief, Details, FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, Role, RunInfo,
+    AnomalyRecord, Brief, Details, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, Role, RunInfo,
     RunOutcome,
 };
 
@@ -121,7 +121,7 @@ pub(super) fn hostile() -> Sample {
     }
     run.settings = vec![(evil.into(), evil.into())];
     run.versions = run.settings.clone();
-    run.anomalies = vec![Finding {
+    run.anomalies = vec![AnomalyRecord {
         kind: evil.into(),
         sentence: evil.into(),
     }];

@@ -264,7 +264,7 @@ fn a_crash_and_diverged_replicas_have_headlines_and_facts() {
 "#;
     let mut sample = samples::valid(60);
     sample.history = History::read(text, None, &Default::default()).expect("a history");
-    let finding = |kind: &str| super::Finding {
+    let finding = |kind: &str| super::AnomalyRecord {
         kind: kind.into(),
         sentence: format!("a {kind}"),
     };
@@ -411,7 +411,7 @@ fn doubts_and_anomalies_outweigh_a_legal_history() {
     assert_eq!(sample.input().outcome(), RunOutcome::Unknown);
     assert!(html(&sample.input()).contains("Inconclusive because</dt><dd>no kill took effect"));
     assert!(junit(&sample.input()).contains("failures=\"0\" errors=\"1\""));
-    sample.run.anomalies = vec![super::Finding {
+    sample.run.anomalies = vec![super::AnomalyRecord {
         kind: "divergence".into(),
         sentence: "n1 and n3 differ at index 812".into(),
     }];

@@ -29,7 +29,7 @@ pub(crate) const NOT_JUDGED: &str = "not checked yet";
 
 /// Counts of a run, fed by every worker.
 #[derive(Debug)]
-pub struct Tally {
+pub(crate) struct Tally {
     ok: AtomicU64,
     mismatch: AtomicU64,
     fail: AtomicU64,
@@ -40,7 +40,7 @@ pub struct Tally {
 
 /// A snapshot of the [`Tally`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+pub(crate) struct Counts {
     /// Operations that succeeded.
     pub ok: u64,
     /// Compare-and-sets that found another value.
@@ -54,7 +54,7 @@ pub struct Counts {
 impl Counts {
     /// The number of completed operations.
     #[must_use]
-    pub fn total(self) -> u64 {
+    pub(crate) fn total(self) -> u64 {
         self.ok + self.mismatch + self.fail + self.info
     }
 }
@@ -74,7 +74,7 @@ impl Default for Tally {
 
 impl Tally {
     /// Counts one completion.
-    pub fn add(&self, outcome: &Outcome, latency: Duration) {
+    pub(crate) fn add(&self, outcome: &Outcome, latency: Duration) {
         match outcome {
             Outcome::Ok { .. } => &self.ok,
             Outcome::Mismatch { .. } => &self.mismatch,
@@ -91,7 +91,7 @@ impl Tally {
 
     /// The counts so far.
     #[must_use]
-    pub fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> Counts {
         Counts {
             ok: self.ok.load(Relaxed),
             mismatch: self.mismatch.load(Relaxed),
@@ -112,7 +112,7 @@ impl Tally {
 
 /// The progress display.
 #[derive(Debug)]
-pub struct Live {
+pub(crate) struct Live {
     inner: Mutex<Inner>,
 }
 
@@ -136,7 +136,7 @@ struct Screen {
 impl Live {
     /// Creates the display for a load that lasts `limit`. It is redrawn in place only on a terminal.
     #[must_use]
-    pub fn new(limit: Duration) -> Self {
+    pub(crate) fn new(limit: Duration) -> Self {
         let terminal = std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
         let screen = terminal.then(|| {
             let lines = MultiProgress::with_draw_target(ProgressDrawTarget::stderr_with_hz(10));
@@ -169,7 +169,7 @@ impl Live {
     }
 
     /// Prints a permanent line.
-    pub fn say(&self, line: &str) {
+    pub(crate) fn say(&self, line: &str) {
         match &self.inner.lock().screen {
             Some(screen) => {
                 let _ = screen
@@ -188,12 +188,12 @@ impl Live {
     }
 
     /// Sets the active faults to display.
-    pub fn faults(&self, faults: Vec<String>) {
+    pub(crate) fn faults(&self, faults: Vec<String>) {
         self.inner.lock().faults = faults;
     }
 
     /// Sets the online checker's status. The verdict comes only from the final check.
-    pub fn judged(&self, so_far: String) {
+    pub(crate) fn judged(&self, so_far: String) {
         self.inner.lock().verdict = so_far;
     }
 
@@ -203,7 +203,7 @@ impl Live {
     }
 
     /// Updates the display. Call it about ten times a second.
-    pub fn tick(&self, elapsed: Duration, tally: &Tally) {
+    pub(crate) fn tick(&self, elapsed: Duration, tally: &Tally) {
         let mut inner = self.inner.lock();
         let now = Instant::now();
         let due = match &inner.screen {
@@ -247,7 +247,7 @@ impl Live {
     }
 
     /// Clears the live display.
-    pub fn finish(&self) {
+    pub(crate) fn finish(&self) {
         if let Some(screen) = self.inner.lock().screen.take() {
             screen.progress.finish_and_clear();
             screen.faults.finish_and_clear();

@@ -47,7 +47,7 @@ const HEAD: Duration = Duration::from_secs(10);
 
 /// Flags of `serve`.
 #[derive(Debug, Clone, Args)]
-pub struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// Address to listen on; port 0 picks a free one. There is no TLS, so prefer loopback
     #[arg(long, default_value = "127.0.0.1:8080", value_name = "ADDRESS:PORT")]
     pub listen: SocketAddr,
@@ -63,7 +63,7 @@ pub struct ServeArgs {
 ///
 /// # Errors
 /// When the results directory does not exist, or the address cannot be bound.
-pub fn run(args: &ServeArgs) -> Result<u8> {
+pub(crate) fn run(args: &ServeArgs) -> Result<u8> {
     let root = args.store.canonicalize().with_context(|| {
         format!(
             "no results directory at {} (`workloads run` creates one; choose another with --store)",

@@ -7,7 +7,7 @@ use nemesis::NodeId;
 
 /// One node of a running cluster.
 #[derive(Debug, Clone)]
-pub struct Member {
+pub(crate) struct Member {
     /// Its name: `n1`.
     pub id: NodeId,
     /// The address at which the other nodes reach it.

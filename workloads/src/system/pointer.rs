@@ -17,7 +17,7 @@ const XML: &str = "xml:";
 
 /// A conversion applied to a value in a request or a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Filter {
+pub(super) enum Filter {
     /// Base64 (RFC 4648, with padding): encodes in templates, decodes in pointers.
     Base64,
     /// A whole number in decimal: becomes a JSON number.
@@ -28,7 +28,7 @@ pub enum Filter {
 
 impl Filter {
     /// Every filter by its name.
-    pub const ALL: [(&'static str, Filter); 3] = [
+    pub(super) const ALL: [(&'static str, Filter); 3] = [
         ("base64", Filter::Base64),
         ("int", Filter::Int),
         ("trim", Filter::Trim),

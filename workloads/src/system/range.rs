@@ -13,7 +13,7 @@ pub(crate) const WEEK: Duration = Duration::from_secs(7 * 86_400);
 /// `MIN` or `MIN..MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub struct DurationRange {
+pub(crate) struct DurationRange {
     pub(crate) min: Duration,
     /// Absent where a single duration was written.
     pub(crate) max: Option<Duration>,

@@ -48,10 +48,10 @@ pub(crate) use any::{AnyWorkload, NoLoad};
 pub(crate) use broker::{BROKER, Drain};
 pub(crate) use own::{OwnWorkload, invocation_of};
 pub(crate) use scan::scan_request;
-pub use shape::reserve::{Reserved, reserve};
-pub use shape::timing::{Phase, Timing};
+pub(crate) use shape::reserve::{Reserved, reserve};
+pub(crate) use shape::timing::{Phase, Timing};
 pub(crate) use shape::values::{SEARCHABLE, Values, with_values};
-pub use shape::weigh::{Weighed, weigh};
+pub(crate) use shape::weigh::{Weighed, weigh};
 pub(crate) use write_once::WRITE_ONCE;
 
 use optimistic::Means;

@@ -69,7 +69,7 @@ pub(crate) trait Strategy {
 
 /// How a series of runs ended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Ending {
+pub(crate) struct Ending {
     /// Runs that were skipped because of `--budget` or `--stop-on-first`.
     pub left_out: usize,
     /// A signal stopped the series.

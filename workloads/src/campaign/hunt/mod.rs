@@ -93,7 +93,7 @@ const WHOLE_RUNS: usize = 5;
 
 /// A hunt whose settings are valid.
 #[derive(Debug)]
-pub struct Hunt {
+pub(crate) struct Hunt {
     args: HuntArgs,
     space: Space,
     store: PathBuf,
@@ -120,7 +120,7 @@ impl Hunt {
     ///
     /// # Errors
     /// When the system's program is missing, or the directory cannot be written.
-    pub fn run(&self) -> Result<u8> {
+    pub(crate) fn run(&self) -> Result<u8> {
         if let Some(pods) = &self.pods {
             return pods.run(self);
         }

@@ -36,7 +36,7 @@ pub(crate) use inputs::Inputs;
 use job::{Job, Jobs, PERMISSIONS, RULES};
 use ledger::{Ledger, Record};
 use manifest::Manifests;
-pub use pod::serve_job_pod;
+pub(crate) use pod::serve_job_pod;
 use protocol::Spec;
 pub(crate) use protocol::{Order, in_pod};
 use watch::{End, Watch};

@@ -40,7 +40,7 @@ const REWRITTEN: [&str; 6] = ["html", "json", "jsonl", "md", "toml", "xml"];
 const MOST_REWRITTEN_BYTES: u64 = 64 << 20;
 
 /// Runs `workloads job-pod VERSION work|collect|follow HOME`; `None` for any other command line.
-pub fn serve_job_pod(words: impl IntoIterator<Item = OsString>) -> Option<Result<u8>> {
+pub(crate) fn serve_job_pod(words: impl IntoIterator<Item = OsString>) -> Option<Result<u8>> {
     let words: Vec<String> = words
         .into_iter()
         .map(|word| word.to_string_lossy().into_owned())

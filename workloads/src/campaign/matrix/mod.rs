@@ -21,7 +21,7 @@ use table::{Cell, Table};
 
 /// Flags of `matrix`.
 #[derive(Debug, Clone, Args)]
-pub struct MatrixArgs {
+pub(crate) struct MatrixArgs {
     /// Comma-separated systems under test. Default: --system
     #[arg(long, value_delimiter = ',', value_name = "NAME|FILE,...")]
     pub systems: Vec<String>,
@@ -49,11 +49,11 @@ struct Combination {
 }
 
 /// The validated combinations to run.
-pub struct Matrix(Vec<Combination>);
+pub(crate) struct Matrix(Vec<Combination>);
 
 impl Matrix {
     /// Validates all arguments before anything is run.
-    pub fn new(args: &MatrixArgs) -> Result<Self> {
+    pub(crate) fn new(args: &MatrixArgs) -> Result<Self> {
         let run = &args.many.run;
         if run.plan.is_some() {
             bail!("`matrix` does not take --plan: remove it, or use `run` or `soak`");

@@ -53,7 +53,7 @@ const UNCONFIRMED: &str =
 
 /// Flags of `reduce`.
 #[derive(Debug, Clone, Args)]
-pub struct ReduceArgs {
+pub(crate) struct ReduceArgs {
     /// Directory of an invalid run
     #[arg(default_value_os_t = latest())]
     pub run: PathBuf,
@@ -67,7 +67,7 @@ pub struct ReduceArgs {
 
 /// The limits of a reduction.
 #[derive(Debug, Clone, Args)]
-pub struct ReductionArgs {
+pub(crate) struct ReductionArgs {
     /// Number of passes that reject a candidate, and of failures that confirm one. A rare bug gets more runs
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100), value_name = "N")]
     pub tries: u8,
@@ -78,7 +78,7 @@ pub struct ReductionArgs {
 
 /// The result of reducing a failing run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Reduced {
+pub(crate) struct Reduced {
     /// The size of the original run.
     pub from: Size,
     /// The size of the reduced run.
@@ -101,7 +101,7 @@ pub struct Reduced {
 
 /// The size of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Size {
+pub(crate) struct Size {
     /// The number of faults.
     pub faults: usize,
     /// The number of keys in use at any time.
@@ -114,7 +114,7 @@ pub struct Size {
 
 /// A run that failed.
 #[derive(Debug)]
-pub struct Failing {
+pub(crate) struct Failing {
     folder: PathBuf,
     config: Settings,
 }
@@ -485,7 +485,7 @@ impl Reduced {
 
     /// Reads the reduction of the run in `folder`, if there is one.
     #[must_use]
-    pub fn read(folder: &Path) -> Option<Self> {
+    pub(crate) fn read(folder: &Path) -> Option<Self> {
         let bytes = fs::read(folder.join(FOLDER).join(RESULT)).ok()?;
         serde_json::from_slice(&bytes).ok()
     }

@@ -36,7 +36,7 @@ const AROUND: Duration = Duration::from_secs(15);
 
 /// Flags that `soak` and `matrix` share.
 #[derive(Debug, Clone, Args)]
-pub struct ManyArgs {
+pub(crate) struct ManyArgs {
     /// Total time budget. Runs that might exceed it are not started; repeat the command to resume
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub budget: Option<Duration>,
@@ -75,7 +75,7 @@ pub(super) struct NamedRun {
 
 /// A series of runs in progress.
 #[derive(Debug)]
-pub struct Campaign<'a> {
+pub(crate) struct Campaign<'a> {
     args: &'a ManyArgs,
     out: &'a Path,
     runs: PathBuf,
@@ -128,13 +128,13 @@ impl<'a> Campaign<'a> {
 
     /// The folder of a trial.
     #[must_use]
-    pub fn folder(&self, trial: &Trial) -> Option<PathBuf> {
+    pub(crate) fn folder(&self, trial: &Trial) -> Option<PathBuf> {
         trial.folder.as_ref().map(|folder| self.runs.join(folder))
     }
 
     /// The result of reducing a trial, if it was reduced.
     #[must_use]
-    pub fn reduced(&self, trial: &Trial) -> Option<Reduced> {
+    pub(crate) fn reduced(&self, trial: &Trial) -> Option<Reduced> {
         Reduced::read(&self.folder(trial)?)
     }
 

@@ -20,7 +20,7 @@ pub(crate) const FIRST_SEED: u64 = 1;
 
 /// Flags of `soak`.
 #[derive(Debug, Clone, Args)]
-pub struct SoakArgs {
+pub(crate) struct SoakArgs {
     /// Number of runs. Their seeds count up from --seed, or from 1
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub runs: u32,

@@ -17,7 +17,7 @@ use nemesis::os::shell::quoted;
 
 /// Flags of `annotate`.
 #[derive(Debug, Clone, Args)]
-pub struct AnnotateArgs {
+pub(crate) struct AnnotateArgs {
     /// Directories of runs, or results directories
     #[arg(default_values_os_t = [latest()], value_name = "PATH")]
     pub paths: Vec<PathBuf>,
@@ -31,7 +31,7 @@ pub struct AnnotateArgs {
 
 /// The format of annotations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Form {
+pub(crate) enum Form {
     /// GitHub's workflow commands: `::error title=...::...`.
     Github,
     /// One line of text for each annotation.
@@ -53,7 +53,7 @@ struct Annotation {
 ///
 /// # Errors
 /// When there is no run, a run's results cannot be read, or the summary cannot be written.
-pub fn annotate(args: &AnnotateArgs) -> Result<()> {
+pub(crate) fn annotate(args: &AnnotateArgs) -> Result<()> {
     let form = args
         .form
         .unwrap_or_else(|| match env::var("GITHUB_ACTIONS").as_deref() {

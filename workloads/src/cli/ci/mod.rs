@@ -19,8 +19,8 @@ use crate::record::results::Results;
 use crate::record::{origin, results};
 use crate::verdict::{Assessment, Grade, Validity};
 
-pub use annotate::{AnnotateArgs, annotate};
-pub use bundle::BundleArgs;
+pub(crate) use annotate::{AnnotateArgs, annotate};
+pub(crate) use bundle::BundleArgs;
 pub(super) use bundle::bundle;
 
 /// The directory of a run, or of `crash`.

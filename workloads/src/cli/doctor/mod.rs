@@ -31,7 +31,7 @@ use tokio::task::block_in_place;
 
 use error_replies::unsafe_rules;
 use replication::Writes;
-pub use trial::trials;
+pub(crate) use trial::trials;
 
 use crate::client::exercise::Exerciser;
 use crate::client::{Client, Response};
@@ -53,7 +53,7 @@ const STORE: &str = "store";
 
 /// Flags of `doctor`.
 #[derive(Debug, Clone, Args)]
-pub struct DoctorArgs {
+pub(crate) struct DoctorArgs {
     /// System to examine: a built-in name (see `list`) or the path of a system file
     #[arg(
         id = "system",
@@ -88,7 +88,7 @@ pub struct DoctorArgs {
 impl DoctorArgs {
     /// The name or path of the system to examine.
     #[must_use]
-    pub fn system(&self) -> &str {
+    pub(crate) fn system(&self) -> &str {
         let named = self.system.as_deref().or(self.named.as_deref());
         named.expect("one of the two is required")
     }
@@ -96,7 +96,7 @@ impl DoctorArgs {
 
 /// A problem in a system file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Complaint {
+pub(crate) struct Complaint {
     /// The operation, or other section of the file, that has the problem.
     pub operation: String,
     /// The problem and how to fix it, in one line.
@@ -426,7 +426,7 @@ async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) 
 }
 
 /// Runs the trials against one node, in order, and prints each result.
-pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Complaint> {
+pub(crate) async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Complaint> {
     let (mut findings, mut late) = (Vec::new(), None);
     // `was_written` tracks whether the last write was acknowledged. A read that misses an acknowledged write is
     // retried, in case the write becomes visible late. `may_settle` is cleared once such retries have not helped, so

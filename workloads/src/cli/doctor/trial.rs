@@ -8,7 +8,7 @@ use crate::workload::transactions::{Step, results, transaction};
 
 /// A request and its expected outcome.
 #[derive(Debug, Clone)]
-pub struct Trial {
+pub(crate) struct Trial {
     /// A human-readable description.
     pub what: String,
     /// The request to send.
@@ -41,7 +41,7 @@ enum Expected {
 
 /// The trials of a system, in their order.
 #[must_use]
-pub fn trials(system: &System) -> Vec<Trial> {
+pub(crate) fn trials(system: &System) -> Vec<Trial> {
     let has = |f: &str| system.operation.contains_key(f);
     let mut trials = Vec::new();
     let mut trial = |f: &'static str, what: &str, value: Value, expected: Expected| {
@@ -229,7 +229,7 @@ impl Trial {
     /// Whether the trial is inconclusive: it expects no particular outcome, and the request failed or was
     /// indeterminate.
     #[must_use]
-    pub fn is_open(&self, outcome: &Outcome) -> bool {
+    pub(crate) fn is_open(&self, outcome: &Outcome) -> bool {
         self.expected == Expected::Anything && matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. })
     }
 
@@ -248,7 +248,7 @@ impl Trial {
 
     /// What is wrong with `outcome`, if anything, and how to fix the rules.
     #[must_use]
-    pub fn complaint(&self, outcome: &Outcome) -> Option<String> {
+    pub(crate) fn complaint(&self, outcome: &Outcome) -> Option<String> {
         self.complaint_about(outcome, false)
     }
 

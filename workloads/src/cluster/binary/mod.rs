@@ -31,7 +31,7 @@ use package::Package;
 
 /// An executable, with its hash and version.
 #[derive(Debug, Clone)]
-pub struct Binary {
+pub(crate) struct Binary {
     /// The path of the executable.
     pub path: PathBuf,
     /// SHA-256 of the file, in hexadecimal.
@@ -134,7 +134,7 @@ impl Binary {
 ///
 /// # Errors
 /// If there is no such file. The message lists the places searched.
-pub fn find(program: &Path, beside: Option<&Path>) -> Result<PathBuf> {
+pub(crate) fn find(program: &Path, beside: Option<&Path>) -> Result<PathBuf> {
     if program.is_absolute() {
         return match program.is_file() {
             true => Ok(program.to_owned()),
@@ -180,7 +180,7 @@ fn server_folders() -> Vec<PathBuf> {
 /// The name and installed version of the system's first Debian package. The version of a program such as `java`
 /// does not identify the system that it runs.
 #[must_use]
-pub fn installed_package(system: &System) -> Option<String> {
+pub(crate) fn installed_package(system: &System) -> Option<String> {
     // Otherwise installing any package would change a simulated run.
     if crate::simulation::guest::is_inside() {
         return None;
@@ -198,7 +198,7 @@ pub fn installed_package(system: &System) -> Option<String> {
 ///
 /// # Errors
 /// When it cannot be read.
-pub fn sha256(path: &Path) -> Result<String> {
+pub(crate) fn sha256(path: &Path) -> Result<String> {
     let hash = || -> io::Result<String> {
         let mut file = File::open(path)?;
         let mut hasher = Sha256::new();

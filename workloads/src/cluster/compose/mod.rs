@@ -39,7 +39,7 @@ use crate::system::System;
 /// The built-in compose file, embedded so that an installed `workloads` has it.
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.yml");
 /// The number of nodes in the built-in compose file.
-pub const NODES: usize = 5;
+pub(crate) const NODES: usize = 5;
 /// The default image, which `ORDEAL_IMAGE` overrides.
 const IMAGE: &str = "ordeal/kvnode:latest";
 /// Where ports are published: below the kernel's ephemeral range, so that no outgoing connection takes the port of a node
@@ -50,7 +50,7 @@ const HOST_PORTS: Range<u16> = 20_000..32_000;
 ///
 /// # Errors
 /// If Docker or the image is missing. The message says how to build the image.
-pub fn image() -> Result<(String, String)> {
+pub(super) fn image() -> Result<(String, String)> {
     let image = std::env::var("ORDEAL_IMAGE").unwrap_or_else(|_| IMAGE.to_owned());
     let id = tool::image_id(&image)?.with_context(|| {
         format!("there is no image {image}; build it with ci/image (or: docker build -t {image} .)")

@@ -9,7 +9,7 @@ use crate::workload::Load;
 /// A number of clients dedicated to one operation.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[display("{clients}:{f}")]
-pub struct Reserved {
+pub(crate) struct Reserved {
     /// The number of clients; at least 1.
     pub clients: usize,
     /// The operation, by its name in histories.
@@ -35,7 +35,11 @@ impl FromStr for Reserved {
 ///
 /// # Errors
 /// If more clients are reserved than exist, or the load lacks a reserved operation.
-pub fn reserve(load: Box<dyn Load>, reserved: &[Reserved], clients: usize) -> Result<Box<dyn Load>, String> {
+pub(crate) fn reserve(
+    load: Box<dyn Load>,
+    reserved: &[Reserved],
+    clients: usize,
+) -> Result<Box<dyn Load>, String> {
     if reserved.is_empty() {
         return Ok(load);
     }

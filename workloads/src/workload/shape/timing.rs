@@ -19,7 +19,7 @@ const RATES: RangeInclusive<f64> = 0.001..=1e6;
 
 /// A part of the load with a rate of its own.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Phase {
+pub(crate) struct Phase {
     /// How long it lasts; at least a second.
     pub length: Duration,
     /// The rate, in operations per second.
@@ -59,7 +59,7 @@ impl FromStr for Phase {
 
 /// The schedule of a load.
 #[derive(Debug, Clone)]
-pub struct Timing {
+pub(crate) struct Timing {
     /// How long the load lasts.
     pub limit: Duration,
     /// The number of operations after which the load ends early.
@@ -156,14 +156,14 @@ impl Timing {
 
     /// The number of scheduled operations, with each phase's rate capped at `most` per second.
     #[must_use]
-    pub fn due(&self, most: f64) -> f64 {
+    pub(crate) fn due(&self, most: f64) -> f64 {
         let due = |stretch: &Stretch| stretch.due * (most / stretch.phase.rate).min(1.0);
         self.stretches().iter().map(due).sum()
     }
 
     /// The minimum duration of the load: the time at which its last operation is due.
     #[must_use]
-    pub fn at_least(&self) -> Duration {
+    pub(crate) fn at_least(&self) -> Duration {
         let stretches = self.stretches();
         let Some(last) = stretches.iter().rfind(|stretch| stretch.due > 0.0) else {
             return self.limit;

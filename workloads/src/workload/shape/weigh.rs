@@ -9,7 +9,7 @@ use crate::workload::Load;
 /// The relative frequency of one operation.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[display("{f}:{weight}")]
-pub struct Weighed {
+pub(crate) struct Weighed {
     /// The operation, by its name in histories.
     pub f: String,
     /// Its weight; at least 1.
@@ -35,7 +35,7 @@ impl FromStr for Weighed {
 ///
 /// # Errors
 /// If the load lacks a weighted operation, or an operation has two weights.
-pub fn weigh(load: Box<dyn Load>, weights: &[Weighed], seed: u64) -> Result<Box<dyn Load>, String> {
+pub(crate) fn weigh(load: Box<dyn Load>, weights: &[Weighed], seed: u64) -> Result<Box<dyn Load>, String> {
     if weights.is_empty() {
         return Ok(load);
     }

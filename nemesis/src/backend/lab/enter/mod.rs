@@ -65,7 +65,6 @@ pub enum EnterError {
 #[derive(Debug)]
 pub struct LabHandle {
     line: OwnedFd,
-    unprivileged: bool,
     /// False if the nodes are plain processes.
     pub has_namespaces: bool,
 }
@@ -415,7 +414,6 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
             unsafe { remove_proxy_variables() };
             LabHandle {
                 line,
-                unprivileged: map.is_some(),
                 has_namespaces: true,
             }
         }

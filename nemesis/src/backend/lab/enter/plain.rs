@@ -38,7 +38,6 @@ pub fn enter_without_namespaces() -> Result<LabHandle, EnterError> {
     fork_runner(outer).map_err(failed("forking the runner"))?;
     Ok(LabHandle {
         line,
-        unprivileged: false,
         has_namespaces: false,
     })
 }

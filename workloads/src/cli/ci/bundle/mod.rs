@@ -38,7 +38,7 @@ const PRINTED: usize = 40;
 
 /// Flags of `bundle`.
 #[derive(Debug, Clone, Args)]
-pub struct BundleArgs {
+pub(crate) struct BundleArgs {
     /// Directories of runs, or results directories
     #[arg(default_values_os_t = [latest()], value_name = "PATH")]
     pub paths: Vec<PathBuf>,
