@@ -94,15 +94,13 @@ jobs:
         run: |
           target/release/workloads annotate store
           target/release/workloads bundle store --out runs --cap 100MB
-      - name: Reports, histories and the scorecard
+      - name: Reports and histories
         if: always()
         uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.job }}
           path: |
             runs
-            store/scorecard*/scorecard.*
-            store/scorecard*/*.jsonl
           if-no-files-found: ignore
           retention-days: 14
 

@@ -57,15 +57,7 @@ impl Caught {
 }
 
 impl Latch {
-    pub(crate) fn new(point: HoldPoint, resets: bool) -> Arc<Self> {
-        let functions = match &point {
-            HoldPoint::Function { name } => BTreeSet::from([name.clone()]),
-            _ => BTreeSet::new(),
-        };
-        Self::with_functions(point, resets, functions)
-    }
-
-    pub(crate) fn with_functions(point: HoldPoint, resets: bool, functions: BTreeSet<String>) -> Arc<Self> {
+    pub(crate) fn new(point: HoldPoint, resets: bool, functions: BTreeSet<String>) -> Arc<Self> {
         Arc::new(Self {
             point,
             resets,

@@ -94,11 +94,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
             .iter()
             .filter_map(|port| Some(format!("{port} at {}", lab.forwarded(node, *port)?)))
             .collect();
-        crate::say!(
-            "{node} {} {}",
-            lab.address(node).expect("a node of this lab"),
-            ports.join(", ")
-        );
+        crate::say!("{node} {}", ports.join(", "));
     }
     crate::say!(
         "ready; inject faults with `nemesis --cluster {}`; press Ctrl-C to stop",

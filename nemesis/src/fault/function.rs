@@ -1,6 +1,10 @@
 //! A function of a store's program, and the patterns that select functions.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
+
+use crate::symbols::plain_name;
 
 /// A function at which a thread can be held.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +31,15 @@ impl Function {
     pub(crate) fn place(&self) -> Option<String> {
         let name = self.file.as_ref()?.rsplit('/').next()?;
         Some(format!("{name}:{}", self.line?))
+    }
+}
+
+/// The names in `all` that a plan means by `name`: itself, or else the same function in Rust's other mangling.
+pub fn functions_named(all: &[(Function, bool)], name: &str) -> BTreeSet<String> {
+    let (names, plain) = (all.iter().map(|(it, _)| &it.name), plain_name(name));
+    match names.clone().any(|it| it == name) {
+        true => BTreeSet::from([name.to_owned()]),
+        false => names.filter(|it| plain_name(it) == plain).cloned().collect(),
     }
 }
 

@@ -20,7 +20,7 @@ mod trigger;
 
 pub use ability::Ability;
 pub use client::ClientFault;
-pub use function::Function;
+pub use function::{Function, functions_named};
 pub use hold::{During, FileCall, HoldPoint, Meanwhile, Side};
 pub use kind::FaultKind;
 pub use loss::{Loss, LostFile};

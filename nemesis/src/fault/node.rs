@@ -150,12 +150,15 @@ pub enum EndStatus {
     Exited(i32),
     /// It was terminated by this signal.
     Signaled(i32),
+    /// The tracer killed it, because it had stopped at a breakpoint that the tracer could not remove.
+    Breakpoint,
 }
 
 impl fmt::Display for EndStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             EndStatus::Exited(code) => write!(f, "exit code {code}"),
+            EndStatus::Breakpoint => f.write_str("a breakpoint of Ordeal's tracer"),
             EndStatus::Signaled(number) => match nix::sys::signal::Signal::try_from(*number) {
                 Ok(signal) => write!(f, "{signal}"),
                 Err(_) => write!(f, "signal {number}"),

@@ -13,7 +13,7 @@ use super::{Active, Nemesis, NemesisError, millis};
 use crate::backend::latch::{Caught, Latch};
 use crate::backend::{DiskTrap, Unsupported};
 use crate::fault::effect::Effect;
-use crate::fault::function::Function;
+use crate::fault::function::{Function, functions_named};
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
 use crate::fault::record::{Applied, Record};
@@ -44,7 +44,13 @@ impl ArmedHold {
         if let HoldPoint::Connection { to } = &mut point {
             *to = Target::Named(nemesis.select(to)?);
         }
-        Self::watch(nemesis, nodes, Latch::new(point, resets))
+        let functions = match &point {
+            HoldPoint::Function { name } => {
+                functions_named(&nemesis.traced_functions().unwrap_or_default(), name)
+            }
+            _ => BTreeSet::new(),
+        };
+        Self::watch(nemesis, nodes, Latch::new(point, resets, functions))
     }
 
     /// Watches the nodes of `target` for the first thread that enters one of these functions.
@@ -58,7 +64,7 @@ impl ArmedHold {
     ) -> Result<Self, NemesisError> {
         let nodes = nemesis.select(target)?;
         nemesis.choices += 1;
-        let latch = Latch::with_functions(HoldPoint::EachFunction, false, names.iter().cloned().collect());
+        let latch = Latch::new(HoldPoint::EachFunction, false, names.iter().cloned().collect());
         Self::watch(nemesis, nodes, latch)
     }
 
@@ -213,7 +219,7 @@ impl Nemesis {
                 "start the cluster with `workloads up --functions PATTERN`",
             )
         })?;
-        if all.iter().any(|(function, _)| function.name == name) {
+        if !functions_named(&all, name).is_empty() {
             return Ok(());
         }
         let similar = all

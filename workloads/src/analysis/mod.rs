@@ -246,6 +246,12 @@ fn disruptions(conduct: &Conduct) -> Vec<Doubt> {
                 .because(format!("{node} was {verb} ({how}), but not by Ordeal: {advice}")),
         );
     }
+    for node in &conduct.trapped {
+        doubts.push(DoubtKind::KilledByTracer.because(format!(
+            "{node} stopped at a breakpoint that Ordeal could not remove, as when a program copies its own code. \
+             Remove `functions` from [node], or choose a pattern that leaves that code out"
+        )));
+    }
     if let Some(why) = &conduct.cut_short {
         doubts.push(DoubtKind::CutShort.because(format!("the run was cut short: {why}")));
     }

@@ -28,7 +28,11 @@ pub(crate) fn incidents(
     let crashes = crashes.map(|(node, how)| crash(history, node, how, last_log_line(node)));
     let diverged = divergences(&conduct.replicas).into_iter();
     let diverged = diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes));
-    let (stalls, doubt) = liveness::check(history, conduct, coverage, baseline);
+    // A node that the tracer has killed stays down, so the system need not recover.
+    let (stalls, doubt) = match conduct.trapped.is_empty() {
+        true => liveness::check(history, conduct, coverage, baseline),
+        false => Default::default(),
+    };
     let two_leaders = history
         .nemesis_events()
         .iter()

@@ -6,6 +6,7 @@ use std::time::Duration;
 use checker::history::{Event, History, Nanos, Operation, Outcome};
 use nemesis::fault::MembershipChange;
 use nemesis::fault::effect::{Effect, ProcessChange};
+use nemesis::fault::node::EndStatus;
 use nemesis::{FaultKind, LinkMatrix, NodeId, Record};
 use serde::Serialize;
 
@@ -69,6 +70,9 @@ pub(crate) struct Conduct {
     /// Those of them that logged no failure. With exit code 0, that is how a node obeys a signal.
     #[serde(skip)]
     pub quiet_exits: BTreeSet<String>,
+    /// The nodes that Ordeal's own tracer has killed. They are not among the `crashes`.
+    #[serde(skip)]
+    pub trapped: BTreeSet<String>,
     /// Other things that went wrong with the nemesis.
     pub troubles: Vec<String>,
     /// Why the run ended before its time limit: an interruption or an error.
@@ -227,6 +231,11 @@ impl Reader {
                 }
             }
             Record::Undone(_) => {}
+            Record::Crashed { node, status } | Record::Ended { node, status, .. }
+                if status == Some(EndStatus::Breakpoint) =>
+            {
+                self.conduct.trapped.insert(node.to_string());
+            }
             Record::Crashed { node, status } => {
                 let status = status.map_or_else(|| NO_STATUS.to_owned(), |status| status.to_string());
                 self.conduct.crashes.push((node.to_string(), status));

@@ -1,4 +1,4 @@
-//! The HTML document around every page: reports, the scorecard and the server's pages.
+//! The HTML document around every page: reports and the server's pages.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

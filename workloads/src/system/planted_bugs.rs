@@ -1,18 +1,16 @@
-//! The planted bugs, each with the preset that should catch it and the anomalies that it can cause.
+//! The planted bugs, each with the preset that should catch it.
 
 use std::fmt;
 
 use super::nearest;
 
-/// A planted bug of kvnode, as the scorecard sees it.
+/// A planted bug of kvnode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bug {
     /// Its name.
     pub name: &'static str,
     /// The run that should catch it.
     pub preset: Preset,
-    /// The names of the anomalies that the bug can cause.
-    pub causes: &'static [&'static str],
 }
 
 /// A workload with faults that suit it.
@@ -37,12 +35,6 @@ impl Preset {
     pub(crate) fn is_sharded(&self) -> bool {
         self.nemesis == MOVE_SLOTS
     }
-
-    /// The preset as it is shown in tables.
-    #[must_use]
-    pub fn in_words(&self) -> String {
-        in_words((self.workload, self.nemesis), Some(self.at_once), self.nodes)
-    }
 }
 
 impl fmt::Display for Preset {
@@ -62,18 +54,6 @@ impl fmt::Display for Preset {
     }
 }
 
-/// Formats a workload and its faults for tables. `None` stands for the default.
-pub(crate) fn in_words((workload, nemesis): (&str, &str), at_once: Option<u8>, nodes: Option<u8>) -> String {
-    let mut words = format!("{workload}, {}", nemesis.replace(',', ", "));
-    if let Some(at_once) = at_once.filter(|at_once| *at_once > 1) {
-        words += &format!(", {at_once} at once");
-    }
-    if let Some(nodes) = nodes {
-        words += &format!(", {nodes} nodes");
-    }
-    words
-}
-
 /// A preset with one fault at a time and the default number of nodes.
 const fn preset(workload: &'static str, nemesis: &'static str) -> Preset {
     Preset {
@@ -84,72 +64,48 @@ const fn preset(workload: &'static str, nemesis: &'static str) -> Preset {
     }
 }
 
-/// The anomalies caused by reading without a quorum.
-const STALE: &[&str] = &["stale-read", "reads-go-backwards"];
-/// The anomalies caused by losing an acknowledged write. Replicas diverge if only some of them lose it. In a
-/// register, a loss that is soon overwritten shows only as a stale read.
-const LOST: &[&str] = &[
-    "lost-write",
-    "lost-after-power-failure",
-    "divergence",
-    "stale-read",
-];
-/// Like [`LOST`], for bugs that openraft may detect before any client does. The node that lacks acknowledged state
-/// then exits, with the reason in its log.
-const LOST_OR_STOPPED: &[&str] = &["lost-write", "lost-after-power-failure", "divergence", "crash"];
-/// The anomalies caused by applying a request twice.
-const DUPLICATE: &[&str] = &["duplicate"];
-/// The anomalies caused by diverging replicas. If a replica skips a write and then becomes the leader, that write is
-/// lost. If a later write repairs the replica first, the only symptom is a stale read.
-const APART: &[&str] = &["divergence", "lost-write", "stale-read"];
-
-/// Each row is `name: workload, faults => anomalies`. Other fields of the preset may follow the faults.
+/// Each row is `name: workload, faults`. Other fields of the preset may follow the faults.
 macro_rules! bugs {
-    ($($name:literal: $workload:literal, $faults:expr $(, $field:ident: $value:expr)* => $causes:expr;)*) => {
+    ($($name:literal: $workload:literal, $faults:expr $(, $field:ident: $value:expr)*;)*) => {
         &[$(Bug {
             name: $name,
             preset: Preset { $($field: $value,)* ..preset($workload, $faults) },
-            causes: $causes,
         }),*]
     };
 }
 
 /// Every bug, in the order of their names.
 pub const BUGS: &[Bug] = bugs! {
-    // A write that is acknowledged before it commits is invisible for a while, which is a stale read.
-    "ack-before-commit": "register", "partition-leader,kill-leader"
-        => &["lost-write", "lost-after-power-failure", "stale-read", "reads-go-backwards"];
+    "ack-before-commit": "register", "partition-leader,kill-leader";
     // A node must fall behind during leader changes, and then wrongly count toward a quorum. With three
     // nodes, it and the leader form a majority.
-    "append-entries-ignores-prev": "append", "partition-one,kill-leader", at_once: 2, nodes: Some(3)
-        => LOST_OR_STOPPED;
-    "apply-skips-one": "kv", "none" => APART;
-    "cas-not-atomic": "cas-register", "none" => &["non-atomic-cas", "wrong-cas"];
-    "clock-ordered-writes": "register", "clock-leader,kill-leader" => LOST;
-    "delete-ignored-on-replica": "kv", "none" => APART;
-    "dup-apply": "retries", "none" => DUPLICATE;
-    "follower-read": "register", "none" => STALE;
-    "leader-local-read": "register", "partition-leader,pause-leader" => STALE;
-    "lease-too-long": "register", "partition-leader,pause-leader" => STALE;
+    "append-entries-ignores-prev": "append", "partition-one,kill-leader", at_once: 2, nodes: Some(3);
+    "apply-skips-one": "kv", "none";
+    "cas-not-atomic": "cas-register", "none";
+    "clock-ordered-writes": "register", "clock-leader,kill-leader";
+    "delete-ignored-on-replica": "kv", "none";
+    "dup-apply": "retries", "none";
+    "follower-read": "register", "none";
+    "leader-local-read": "register", "partition-leader,pause-leader";
+    "lease-too-long": "register", "partition-leader,pause-leader";
     // Without `kill-one` in between, the nodes are down most of the time and there are no writes to lose.
-    "log-truncated-on-restart": "append", "kill-all,kill-one" => LOST_OR_STOPPED;
-    "member-removed-still-votes": "churn", "membership" => LOST_OR_STOPPED;
-    "move-without-sessions": "retries", MOVE_SLOTS => DUPLICATE;
-    "no-fsync": "append", "power-failure" => LOST_OR_STOPPED;
+    "log-truncated-on-restart": "append", "kill-all,kill-one";
+    "member-removed-still-votes": "churn", "membership";
+    "move-without-sessions": "retries", MOVE_SLOTS;
+    "no-fsync": "append", "power-failure";
     // Slow links lengthen the time before a new leader's first commit, and a restarted node is furthest behind. The
     // workload appends, so later reads show that a missed write was only stale, and not lost.
-    "readindex-before-first-commit": "append", "restart,delay", at_once: 2 => STALE;
-    "session-seq-greater": "retries", "none" => &["lost-write"];
-    "snapshot-off-by-one": "append", "kill-one,partition-one" => APART;
+    "readindex-before-first-commit": "append", "restart,delay", at_once: 2;
+    "session-seq-greater": "retries", "none";
+    "snapshot-off-by-one": "append", "kill-one,partition-one";
     // The preset has no membership faults: their log entries would correct the snapshot's stale membership.
-    "snapshot-stale-membership": "append", "kill-one" => LOST_OR_STOPPED;
-    "snapshot-without-sessions": "retries", "kill-one,partition-one" => &["duplicate", "divergence"];
-    "stale-snapshot-install": "append", "partition-one,kill-one" => APART;
-    "timeout-as-fail": "register", "partition-leader,partition-majority" => &["failed-write-visible"];
-    "torn-tail-accepted": "append", "torn-write"
-        => &["crash", "divergence", "phantom-value", "lost-write", "lost-after-power-failure"];
-    "vote-not-persisted": "append", "kill-all,crash-loop" => LOST_OR_STOPPED;
-    "write-after-handover": "append", MOVE_SLOTS => &["lost-write"];
+    "snapshot-stale-membership": "append", "kill-one";
+    "snapshot-without-sessions": "retries", "kill-one,partition-one";
+    "stale-snapshot-install": "append", "partition-one,kill-one";
+    "timeout-as-fail": "register", "partition-leader,partition-majority";
+    "torn-tail-accepted": "append", "torn-write";
+    "vote-not-persisted": "append", "kill-all,crash-loop";
+    "write-after-handover": "append", MOVE_SLOTS;
 };
 
 impl Bug {
@@ -169,12 +125,6 @@ impl Bug {
                 .map_or(String::new(), |meant| format!("did you mean `{meant}`? "));
             format!("unknown planted bug; {meant}`workloads list` names all of them")
         })
-    }
-
-    /// Whether this bug can cause the named anomaly.
-    #[must_use]
-    pub fn explains(&self, anomaly: &str) -> bool {
-        self.causes.contains(&anomaly)
     }
 }
 
@@ -197,7 +147,6 @@ mod tests {
                     bug.name
                 );
             }
-            assert!(!bug.causes.is_empty());
         }
         for name in DEFAULT_FAULTS {
             assert!(specs_named(name).is_some(), "{name}");

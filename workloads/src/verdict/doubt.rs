@@ -24,6 +24,8 @@ pub(crate) enum DoubtKind {
     DumpsNotCompared,
     /// A node got a SIGKILL that Ordeal did not send.
     KilledFromOutside,
+    /// A node died of one of the breakpoints with which Ordeal traces its functions.
+    KilledByTracer,
     /// The load ended earlier than planned.
     CutShort,
     /// This version of Ordeal cannot read a part of the history.

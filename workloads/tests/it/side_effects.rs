@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::program::folder;
-use crate::services::{expect, read};
+use crate::services::{expect, read, results};
 
 const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
 
@@ -28,6 +28,33 @@ fn store_that_moves_its_code_is_held_and_valid() {
     let run = holding(dir.path(), &system, "function store_fill_cache", 1);
     let output = expect(dir.path(), &format!("{run} --rate 200"), 0);
     assert!(output.contains("and 1 were held"), "{output}");
+}
+
+#[test]
+fn death_by_a_breakpoint_is_a_doubt() {
+    let dir = folder();
+    let run = "run --workload register --nemesis none --time-limit 3s --rate 200 --functions store_set";
+    expect(
+        dir.path(),
+        &format!("{run} --system {TESTS}/data/moving/system.toml:shared"),
+        2,
+    );
+    let results = results(dir.path());
+    assert_eq!(results["findings"], json!([]));
+    assert_eq!(results["reasons"][0]["kind"], "killed-by-tracer");
+}
+
+#[test]
+fn plan_holds_a_rust_function_by_its_name_in_either_mangling() {
+    for variant in ["", ":v0"] {
+        for name in ["store::Log<T>::append", "<store::Log<u8>>::append"] {
+            let dir = folder();
+            let system = format!("{TESTS}/data/mangling/system.toml{variant}");
+            let run = holding(dir.path(), &system, &format!("function {name}"), 1);
+            let output = expect(dir.path(), &format!("{run} --rate 100"), 0);
+            assert!(output.contains("and 1 were held"), "{system} {name}: {output}");
+        }
+    }
 }
 
 #[test]

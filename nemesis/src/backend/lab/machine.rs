@@ -361,6 +361,10 @@ impl Machine {
     /// If a process exited by itself, kills the node's other processes and logs which one exited.
     fn first_exit(&self, leader: Pid, launch: &Launch, status: Option<EndStatus>) -> Process {
         let asked = *self.asked.lock();
+        let status = self
+            .was_killed_by_tracer()
+            .then_some(EndStatus::Breakpoint)
+            .or(status);
         if !asked && self.launches().len() > 1 {
             let killed = self.kill_tree(Some(leader));
             let gone = killed.and_then(|_| self.until("the exit of the processes", || self.kill_tree(None)));

@@ -125,10 +125,10 @@ impl Driver<'_> {
         let nemesis = self.run.nemesis.clone();
         let all = spawn_blocking(move || nemesis.lock().traced_functions()).await;
         let all = all.expect("the nemesis does not panic")?;
-        let mut names = all.into_iter().map(|(function, _)| function.name);
         if let HoldPoint::Function { name } = &step.point {
             let why = "the program has no such function among those that are traced. It may have been renamed or inlined";
-            return names.any(|it| it == *name).then_some(None).ok_or(why.to_owned());
+            let is_traced = !nemesis::fault::functions_named(&all, name).is_empty();
+            return is_traced.then_some(None).ok_or(why.to_owned());
         }
         let mut of_load = BTreeSet::new();
         if step.during != During::Load {
@@ -137,6 +137,7 @@ impl Driver<'_> {
             self.await_more_writes(storm, WRITES).await;
             of_load.extend(survey.iter().flat_map(|it| it.functions()()));
         }
+        let names = all.into_iter().map(|(function, _)| function.name);
         Ok(Some(FunctionSweep::new(step, names, &of_load)))
     }
 

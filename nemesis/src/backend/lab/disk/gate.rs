@@ -257,7 +257,11 @@ mod tests {
     fn hold_skips_a_rename_that_has_locked_its_folder_already() {
         let shared = Shared::new(Image::empty(0, 0), &DiskSpec::default(), 1);
         change(&shared, |state| state.gate.too_early.extend([7]));
-        let latch = Latch::new("before rename *".parse().expect("a point"), false);
+        let latch = Latch::new(
+            "before rename *".parse().expect("a point"),
+            false,
+            Default::default(),
+        );
         let watch = holds::watch(&shared, &NodeId::numbered(1), &latch);
         let renames = std::thread::spawn(move || {
             let _caller = super::super::caller::Caller::enter(7);

@@ -276,12 +276,7 @@ fn forbid_pwrite() {
 }
 
 fn latch_of(name: &str) -> Arc<Latch> {
-    Latch::new(
-        HoldPoint::Function {
-            name: name.to_owned(),
-        },
-        false,
-    )
+    Latch::new(HoldPoint::EachFunction, false, [name.to_owned()].into())
 }
 
 #[test]
