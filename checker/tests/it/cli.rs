@@ -586,3 +586,24 @@ fn a_violation_is_drawn_for_a_terminal() {
     let legal = checker(&["explain", &own("touching-intervals.jsonl")]);
     assert_eq!(legal.status.code(), Some(0));
 }
+
+#[test]
+fn default_page_replaces_only_an_earlier_page() {
+    let (folder, page) = written("history.html", "<p>Our history</p>");
+    let history = folder.path().join("h.jsonl");
+    std::fs::write(&history, "{\"ordeal\":1,\"model\":\"register\"}\n").expect("written");
+    let render = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
+        command
+            .args(["render", "--unjudged", "h.jsonl"])
+            .current_dir(folder.path());
+        command.output().expect("starts").status.code()
+    };
+    assert_eq!(render(), Some(254));
+    assert_eq!(
+        std::fs::read_to_string(&page).expect("kept"),
+        "<p>Our history</p>"
+    );
+    std::fs::remove_file(page).expect("removed");
+    assert_eq!([render(), render()], [Some(0); 2]);
+}

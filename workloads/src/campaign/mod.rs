@@ -35,7 +35,8 @@ pub(crate) use execute::{Executor, Finished, Limit, STOPPED, Strategy, fits, tim
 pub(crate) use job::{Job, Jobs};
 pub(crate) use journal::Journal;
 pub(crate) use keep::forget;
-pub(crate) use results::{Results, Verdict};
+pub use results::Results;
+pub(crate) use results::Verdict;
 use series::NamedRun;
 pub(crate) use series::{Campaign, ManyArgs};
 pub(crate) use tally::{Tally, Trial};

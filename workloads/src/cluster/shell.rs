@@ -66,7 +66,7 @@ impl Script {
         let last = log.lines().rfind(|line| !line.trim().is_empty());
         Err(format!(
             "{how}; last line of {LOG}: {:.200}",
-            crate::secrets::redact(&last.unwrap_or_default())
+            crate::secrets::redact(last.unwrap_or_default())
         ))
     }
 

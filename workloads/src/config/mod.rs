@@ -37,7 +37,8 @@ pub(crate) use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, workload};
 pub(crate) use display::command_on;
 pub(crate) use exercise::rebuilds;
-pub(crate) use faults::{DEFAULT_FAULTS, is_fault};
+pub use faults::DEFAULT_FAULTS;
+pub(crate) use faults::is_fault;
 pub(crate) use faults::{
     LeftOut, fuse_error, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
     simulates_disk,

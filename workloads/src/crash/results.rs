@@ -600,7 +600,7 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
         .at(plan.timeline.calls.len())
         .replays
         .iter()
-        .any(|it| it.relies_on_write_range())
+        .any(nemesis::disk::Replay::relies_on_write_range)
     {
         let advice = "some data is durable only because a sync of another file follows its `sync_file_range`. That holds on ext4 \
                       and xfs, but is not guaranteed: call `fdatasync` on the file itself";

@@ -18,7 +18,8 @@ mod unused;
 mod window;
 mod zipf;
 
-pub(crate) use choice::{KeyChoice, Places};
+pub use choice::KeyChoice;
+pub(crate) use choice::Places;
 pub(crate) use compose::{AnyGenerator, Limit, Mix, Only, Reserve, Shared, Then};
 pub(crate) use final_reads::FinalReads;
 pub(crate) use mixed::{Kind, Mixed, MixedOptions};

@@ -55,8 +55,7 @@ impl Node {
 
     /// Whether all nodes start at once, in their own directories, with the same port and arguments.
     pub(super) fn is_plain(&self) -> bool {
-        !(self.localhost || self.run_in_data || self.in_turn())
-            && !self.has_own_ports()
+        !(self.localhost || self.run_in_data || self.in_turn() || self.has_own_ports())
             && self.ports.is_empty()
             && self.args.templates().next().is_none()
     }

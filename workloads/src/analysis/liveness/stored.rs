@@ -44,7 +44,8 @@ pub(crate) fn keep_stored_recovery(
     // The oldest results have only the messages of their doubts.
     let untyped = (stored.doubts.iter())
         .filter(|it| stored.reasons.is_none() && it.contains("with every fault healed"));
-    *doubt = (stored.reasons.iter().flatten().cloned())
+    *doubt = (stored.reasons.iter().flatten())
         .find(|it| matches!(it.kind, DoubtKind::Unrecovered | DoubtKind::UnrecoveredWithExcuse))
+        .cloned()
         .or_else(|| untyped.map(|it| DoubtKind::Unrecovered.because(it)).next());
 }
