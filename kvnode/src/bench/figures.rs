@@ -8,7 +8,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 
 use super::load::{self, Http, Target, at};
-use super::servers::Servers;
+use super::servers::{Servers, failovers};
 use super::{Benchmark, Tell, shards, throughput};
 use crate::env::fs::DiskFile;
 use crate::env::worker::aside;
@@ -142,35 +142,6 @@ async fn start(rounds: usize, folder: &Path) -> anyhow::Result<String> {
         took.push(begun.elapsed());
     }
     Ok(format!("start to ready, one node: {}", spread(took)))
-}
-
-/// The time from each SIGKILL of the leader to the next write.
-pub(super) async fn failovers(rounds: usize, folder: &Path) -> anyhow::Result<Vec<Duration>> {
-    let mut servers = Servers::kvnode(folder).await?;
-    let mut took = Vec::new();
-    for round in 0..rounds {
-        let leader = servers.find_leader().await?;
-        // A surviving node, which either becomes the leader or waits for the new one.
-        let survivor = servers.address((leader + 1 + round % 2) % 3);
-        let mut client = Http::open(&survivor).await?;
-        client.get("/set?key=failover&value=before".to_owned()).await?;
-        let begun = clock::now();
-        servers.kill(leader)?;
-        while client
-            .get(format!("/set?key=failover&value={round}"))
-            .await
-            .is_err()
-        {
-            anyhow::ensure!(
-                begun.elapsed() < Duration::from_secs(30),
-                "no write succeeded within 30 s of killing the leader"
-            );
-            clock::sleep(Duration::from_millis(1)).await;
-        }
-        took.push(begun.elapsed());
-        servers.start(leader).await?;
-    }
-    Ok(took)
 }
 
 async fn restart(keys: usize, folder: &Path) -> anyhow::Result<String> {

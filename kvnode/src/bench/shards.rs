@@ -12,9 +12,8 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use super::figures::failovers;
 use super::load::{FILL_TIMEOUT, FILLERS, Http, VALUE_BYTES, at};
-use super::servers::{Servers, this_program};
+use super::servers::{Servers, failovers, this_program};
 use super::{Benchmark, Tell};
 use crate::client::Client;
 use crate::env::clock;

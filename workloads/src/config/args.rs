@@ -182,7 +182,7 @@ pub(crate) struct RunArgs {
     #[arg(long, hide = true)]
     pub(crate) no_control: bool,
     /// Audit the store at the end as if there had been a fault; for the control of a stall
-    #[arg(long, hide = true, requires = "plan")]
+    #[arg(long, hide = true)]
     pub(crate) stall_control: bool,
     /// Let the files that match this pattern survive every power failure, to test whether a bug needs their loss
     #[arg(long, value_name = "GLOB", help_heading = FAULTS)]

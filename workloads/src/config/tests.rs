@@ -46,7 +46,7 @@ fn options_survive_the_command_that_repeats_a_run() {
         )
     };
     for (line, open_ended) in [
-        ("--consistency sequential --fault-duration 1s..9s", true),
+        ("run --consistency sequential --fault-duration 1s..9s", true),
         ("run --recovery 2s --discard-data --time-limit 30s", false),
         ("soak --discard-data", true),
     ] {
@@ -325,7 +325,7 @@ fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
     assert_eq!(settings["keys"], "10 at a time, 400 operations each, zipf:1");
     for (words, expected) in [
         (
-            ["--ops", "1000"],
+            ["--ops=1000", "--time-limit=30s"],
             "1000 operations take only 666ms, which is too short for faults",
         ),
         (

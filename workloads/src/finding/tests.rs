@@ -178,10 +178,19 @@ fn every_anomaly_of_the_checker_can_be_a_known_bug() {
         include_str!("../../../checker/src/verdict/broker.rs"),
     ]
     .concat();
-    let arm = regex_lite::Regex::new(r#"(?:AnomalyKind|Shape|Self)::\w+ => "([\w-]+)","#).expect("valid");
-    let names = Vec::from_iter(arm.captures_iter(&sources).map(|it| it[1].to_owned()));
+    let regex = |pattern| regex_lite::Regex::new(pattern).expect("valid");
+    let variant = regex(r#"(?m)(?:to_string = "([\w-]*).*\n)?^    ([A-Z]\w+)[,(]"#);
+    let word_boundary = regex("([a-z])([A-Z])");
+    let mut names = Vec::new();
+    for body in regex(r"(?s)pub enum (?:AnomalyKind|Shape|BrokerAnomaly) \{.*?\n\}").find_iter(&sources) {
+        names.extend(variant.captures_iter(body.as_str()).map(|it| match it.get(1) {
+            Some(name) => name.as_str().to_owned(),
+            None if it[2].contains(char::is_numeric) => it[2].to_owned(),
+            None => word_boundary.replace_all(&it[2], "${1}-${2}").to_lowercase(),
+        }));
+    }
     assert!(names.len() > 45, "{names:?}");
-    for name in names.iter().filter(|it| !it.ends_with("-once")) {
+    for name in names.iter().filter(|it| !it.is_empty()) {
         format!("{name}=why")
             .parse::<KnownBug>()
             .expect("it belongs in ANOMALIES");

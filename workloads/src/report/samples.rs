@@ -10,7 +10,7 @@ use checker::{
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::analysis::{Availability, Cause, Conduct, anomaly_name, diagnose};
+use crate::analysis::{Availability, Baseline, Cause, Conduct, Coverage, anomaly_name, diagnose, incidents};
 use crate::finding::Signature;
 use crate::verdict::{Assessment, DoubtKind};
 
@@ -498,7 +498,13 @@ impl Details {
                 &[],
             )
         };
+        let last_log_line = |name: &str| {
+            let node = run.nodes.iter().find(|node| node.name == name)?;
+            Self::default().crash_quote(name, &node.log.tail)
+        };
+        let (conduct, coverage) = (Conduct::of(history), Coverage::of(history));
         Self {
+            incidents: incidents(history, &conduct, &coverage, Baseline::SameRequest, last_log_line).0,
             diagnosis: analysis.and_then(diagnose),
             assessment: input.assessment(),
             ..Self::default()

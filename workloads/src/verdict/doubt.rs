@@ -22,7 +22,7 @@ pub(crate) enum DoubtKind {
     AddressesChanged,
     /// The `exercise` workload made too few comparisons between dumps of the system's state.
     DumpsNotCompared,
-    /// A node got a SIGKILL that Ordeal did not send.
+    /// A node got a signal to stop that Ordeal did not send.
     KilledFromOutside,
     /// A node died of one of the breakpoints with which Ordeal traces its functions.
     KilledByTracer,

@@ -1598,18 +1598,27 @@ fn storms_leave_out_what_is_excluded() {
 }
 
 #[test]
-fn hunt_without_a_kill_passes_only_if_it_was_narrowed() {
-    for (flags, expected) in [
-        ("", HuntVerdict::Unknown),
-        ("--runs 2", HuntVerdict::Valid),
-        ("--except kill", HuntVerdict::Valid),
-    ] {
-        let hunt = hunt(&format!("{RAFT} {flags}")).expect(flags);
-        let past = simulate(&hunt, 2, |it| {
-            it.observation.faults = [("partition".to_owned(), 1)].into();
+fn hunt_passes_only_after_its_classic_scenarios_and_a_failover() {
+    let hunt = hunt(RAFT).expect("valid");
+    let sentence = |runs, failovers| {
+        let past = simulate(&hunt, runs, |it| {
+            it.observation
+                .situations
+                .extend((failovers > 0).then_some((Situation::Failover, failovers)));
         });
-        assert_eq!(summary(&hunt, &past).verdict, expected, "{flags}");
-    }
+        summary(&hunt, &past).sentence
+    };
+    assert!(
+        sentence(2, 1).contains("classic scenarios had no conclusive run"),
+        "{}",
+        sentence(2, 1)
+    );
+    assert!(
+        sentence(40, 0).contains("no node ever took over"),
+        "{}",
+        sentence(40, 0)
+    );
+    assert!(sentence(40, 1).starts_with("VALID"), "{}", sentence(40, 1));
 }
 
 #[test]

@@ -117,15 +117,22 @@ fn crate_arrows_point_one_way() {
     };
     let expected = BTreeMap::from([
         ("browser", BTreeSet::new()),
-        ("checker", BTreeSet::from(["short-help"])),
-        ("kvnode", BTreeSet::from(["shared-features", "short-help"])),
-        ("nemesis", BTreeSet::from(["shared-features", "short-help"])),
+        ("checker", BTreeSet::from(["short-help", "units"])),
+        (
+            "kvnode",
+            BTreeSet::from(["shared-features", "short-help", "units"]),
+        ),
+        (
+            "nemesis",
+            BTreeSet::from(["shared-features", "short-help", "units"]),
+        ),
         ("ordeal-drivers", BTreeSet::from(["shared-features"])),
         ("shared-features", BTreeSet::new()),
         ("short-help", BTreeSet::new()),
+        ("units", BTreeSet::new()),
         (
             "workloads",
-            BTreeSet::from(["checker", "nemesis", "shared-features", "short-help"]),
+            BTreeSet::from(["checker", "nemesis", "shared-features", "short-help", "units"]),
         ),
     ]);
     assert_eq!(arrows(false), expected);
@@ -138,6 +145,7 @@ fn crate_arrows_point_one_way() {
         ("ordeal-drivers", BTreeSet::new()),
         ("shared-features", BTreeSet::new()),
         ("short-help", BTreeSet::new()),
+        ("units", BTreeSet::new()),
         ("workloads", BTreeSet::from(["browser"])),
     ]);
     assert_eq!(arrows(true), expected);

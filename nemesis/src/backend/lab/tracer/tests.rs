@@ -135,7 +135,7 @@ fn c_thread_is_held_in_a_program_or_a_library_behind_a_wrapper() {
 fn rust_thread_is_held_without_debug_information() {
     let source = r#"fn main() {
     println!("ready");
-    for (call, _) in (1..).zip(std::io::stdin().lines()) { thread::spawn(move || append(call)); }
+    for (call, _) in (1..).zip(std::io::stdin().lines()) { std::thread::spawn(move || append(call)); }
 }
 #[inline(never)] fn append(call: u32) { println!("{call}") }"#;
     Traced::start(
