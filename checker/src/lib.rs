@@ -89,7 +89,7 @@ pub use model::scan::{DELETE_RESULTS, SCANS, is_continuation};
 pub use model::shapes::refuse_other_shapes;
 pub use monitor::{Monitor, Status};
 pub use proof::{ClaimError, Fault, Proof, ProofError, Required, verify};
-pub use read::{Omissions, ReadOptions, Renames, Tuples, open_input};
+pub use read::{Omissions, ReadOptions, Renames, Tuples, ignored_argument, open_input};
 pub use search::report_progress;
 pub use sequential::sequential;
 pub use transactions::visibility::check_visibility;

@@ -30,6 +30,9 @@ pub fn untested(history: &History, options: &CheckOptions, is_timed: bool) -> Op
     {
         "no read follows a write of a value to its key, so a lost write could not be seen; record the keys and values, \
          and add a final read"
+    } else if model.is_some_and(|it| !it.is_register() && !it.is_transactional()) && reads_come_first(history)
+    {
+        "no read follows a write, so a lost write could not be seen; add a final read"
     } else if is_timed && has_equal_times(history) {
         "all operations have the same time, so all processes count as concurrent; record real times, or remove the \
          times to use the order of the lines"
@@ -60,6 +63,15 @@ where
             .get(&read.key_word())
             .is_none_or(|&write| write > read.record().completed)
     })
+}
+
+/// Whether the history has writes, and every observation ended before the first of them began.
+fn reads_come_first(history: &History) -> bool {
+    let mut observations = history
+        .operations()
+        .filter(|&op| observes(op) && op.outcome() == Outcome::Ok);
+    let first_write = history.operations().find(|&op| !observes(op));
+    first_write.is_some_and(|write| observations.all(|read| read.record().completed < write.record().invoked))
 }
 
 /// Whether the result of a successful operation depends on the state.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use checker::history::{Form, History, Meaning, unclear_replies, with_numbers, with_replies};
-use checker::{CheckOptions, Explain, Validity, Violations, untested};
+use checker::{CheckOptions, Explain, Validity, Violations, ignored_argument, untested};
 
 use super::replies::{flag, has_registers, meaning_in};
 
@@ -46,7 +46,11 @@ impl Checked<'_> {
         let other_reading = || match self.verdict {
             _ if is_literal || is_run => None,
             Validity::True => self.responses(),
-            Validity::False => self.pairs().or_else(|| self.types()).or_else(|| self.responses()),
+            Validity::False => self
+                .pairs()
+                .or_else(|| self.types())
+                .or_else(|| self.responses())
+                .or_else(|| self.arguments()),
             Validity::Unknown => None,
         };
         let doubt = other_reading().map(|doubt| format!("{doubt}, or else use --literal-responses"));
@@ -73,6 +77,14 @@ impl Checked<'_> {
             Validity::False => Some("is invalid"),
             Validity::Unknown => Some("has no verdict"),
         }
+    }
+
+    fn arguments(&self) -> Option<String> {
+        let field = ignored_argument(self.history)?;
+        Some(format!(
+            "the history is invalid without the field `{field}`, which the checker does not understand; if it selects \
+             the data, make it a part of `key`, and if it makes a write conditional, record a cas"
+        ))
     }
 
     fn pairs(&self) -> Option<String> {

@@ -19,7 +19,8 @@ const FAILURES: &str = "error fail timeout timedout reject denied abort refus co
 
 /// Substrings that suggest that an error reports a missing key or a mismatch, even though the operation was recorded as
 /// indeterminate.
-const DEFINITE: &str = "found exist nokey nosuch missing absent match conflict condition version expect compare differ noent keyerror unknownkey";
+const DEFINITE: &str = "found exist nokey nosuch missing absent match conflict condition version expect compare differ noent keyerror unknownkey \
+                        norow nonode noitem norecord noresult nodocument novalue cachemiss";
 
 /// What a reply can mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,7 +107,7 @@ fn zero(value: &Value) -> Option<&str> {
 
 /// Whether the text in an error field says that there was no error, as Go's `<nil>` and Python's `None` do.
 pub(crate) fn means_no_error(text: &str) -> bool {
-    matches!(text.trim(), "" | "0" | "-")
+    matches!(text.trim(), "" | "0" | "-" | "[]" | "{}")
         || matches!(
             &*letters(text),
             "nil" | "null" | "none" | "undefined" | "ok" | "success" | "noerror" | "false" | "na"
@@ -140,6 +141,15 @@ pub(crate) fn unclear_fields(path: &str, value: &Json, replies: &mut Vec<String>
             return fields
                 .iter()
                 .for_each(|(name, value)| unclear_fields(&format!("{path:.200}.{name}"), value, replies));
+        }
+        Json::Array(items) if names_failure() => {
+            return items
+                .iter()
+                .take(1)
+                .for_each(|item| unclear_fields(path, item, replies));
+        }
+        Json::Number(code) if letters(name).starts_with("err") && code.as_i64() != Some(0) => {
+            code.to_string()
         }
         Json::Bool(truth) if *truth == names_failure() => truth.to_string(),
         Json::Number(code)

@@ -5,11 +5,28 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use super::names::is_process;
+use super::names::{is_process, letters};
 use crate::history::{History, Outcome, writes};
 
 /// The maximum number of field paths that are collected for the warning.
 const MOST_NAMED: usize = 100;
+
+const NOTE: &str = "these fields are ignored: ";
+/// The names of fields that may be a part of the key, or that make a write conditional or temporary.
+const ARGUMENTS: &str = "path table bucket namespace collection database db tenant object resource keyname keyid row column \
+                         nx xx ifabsent ifexists ifnotexists ifmatch ifnonematch condition ttl expire expiry";
+
+/// An ignored field of `history` that may change what its operations mean.
+pub fn ignored_argument(history: &History) -> Option<&str> {
+    let paths = history
+        .notes
+        .iter()
+        .filter_map(|note| Some(note.split_once(NOTE)?.1));
+    paths.flat_map(|it| it.split(", ")).find(|path| {
+        let name = letters(path.rsplit('.').next().unwrap_or(path));
+        ARGUMENTS.split_whitespace().any(|it| it == name)
+    })
+}
 
 /// The paths of ignored fields, such as `Input.Options.TTL`.
 #[derive(Debug, Default)]
@@ -51,6 +68,6 @@ impl Ignored {
 
     pub(super) fn note(self) -> Option<String> {
         let names = Vec::from_iter(self.0).join(", ");
-        (!names.is_empty()).then(|| format!("these fields are ignored: {names}"))
+        (!names.is_empty()).then(|| format!("{NOTE}{names}"))
     }
 }

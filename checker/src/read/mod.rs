@@ -21,6 +21,7 @@ use crate::history::{Flaw, History, HistoryError, ImportRules, Place, Value};
 use ignored::Ignored;
 
 pub(crate) use edn::KEYS_IN_VALUES;
+pub use ignored::ignored_argument;
 pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
 pub use records::Omissions;
 pub use renames::Renames;

@@ -6,7 +6,7 @@ use super::stamp::Unit;
 use crate::history::{EventKind, Value, is_scan, reads};
 
 /// The letters and digits of a name, in lower case.
-fn letters(name: &str) -> String {
+pub(super) fn letters(name: &str) -> String {
     let letters = name.chars().filter(|letter| letter.is_alphanumeric());
     letters
         .take(40)

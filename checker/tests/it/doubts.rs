@@ -35,6 +35,8 @@ fn correct_history_with_an_unclear_response_is_not_invalid() {
         (r#""output":{"stored":false}"#, "output.stored=false"),
         (r#""failed":true"#, "failed=true"),
         (r#""code":503"#, "code=503"),
+        (r#""errno":110"#, "errno=110"),
+        (r#""errors":["busy"]"#, "errors=busy"),
         (r#""output":"READONLY""#, "output=READONLY"),
         (r#""error_message":"timeout""#, "error_message=timeout"),
     ] {
@@ -176,4 +178,25 @@ fn parts_of_one_run_are_merged_or_refused() {
         }
         assert_run(&[&ann, &bob], "check --merge a b", code, "");
     }
+}
+
+#[test]
+fn ignored_argument_withholds_an_invalid_verdict() {
+    let put = |field: &str| records(&format!(r#""op":"put","value":"b",{field}"#), "a");
+    assert_run(&[&put(r#""table":"other""#)], "check a", 2, "`table`");
+    assert_run(
+        &[&put(r#""table":"other""#)],
+        "check --literal-responses a",
+        1,
+        "",
+    );
+    for harmless in [r#""latency":7"#, r#""error":[]"#] {
+        assert_run(&[&put(harmless)], "check a", 1, "");
+    }
+}
+
+#[test]
+fn collection_that_is_read_only_before_its_writes_is_untested() {
+    let table = "op,value,call,return\ndequeue,,1,2\nenqueue,1,3,4";
+    assert_run(&[table], "check a", 2, "no read follows a write");
 }

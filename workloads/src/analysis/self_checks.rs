@@ -24,13 +24,15 @@ fn regex(pattern: &str) -> Regex {
 
 /// The first line of a report. The groups are the file, if the line names it, and the kind of error.
 static REPORT: LazyLock<Regex> = LazyLock::new(|| {
-    regex(
-        r"()WARNING: (DATA RACE)|()(?:ERROR|WARNING): (\w+Sanitizer: [A-Za-z-]+(?: race| memory leaks)?)|([^/\s]+):\d+:\d+: (runtime error: .*)",
-    )
+    let forms = [
+        r"()WARNING: (DATA RACE)$",
+        r"()WARNING: (ThreadSanitizer: [a-z -]+).*\(pid=\d",
+        // This leaves out deadly signals, which are crashes, and the sanitizers' notices about themselves.
+        r"()==(?:ERROR|WARNING): (\w+Sanitizer: (?:(?:attempting )?[a-z]+(?:-[a-z]+)+|attempting free|detected memory leaks))",
+        r"^(?:\S*/)?([^/\s]+\.(?:[ch](?:c|h|pp|xx)?|inc|mm?)):\d+:\d+: (runtime error: .*)",
+    ];
+    regex(&forms.join("|"))
 });
-/// A sanitizer also reports deadly signals, which are crashes, and its own lack of memory.
-static NO_REPORT: LazyLock<Regex> =
-    LazyLock::new(|| regex(r"Sanitizer: (SEGV|BUS|ABRT|FPE|ILL|TRAP|allocator|out|failed)\b"));
 /// A frame of Go's race detector or of a sanitizer.
 static FRAME: LazyLock<Regex> = LazyLock::new(|| {
     regex(r"^  (?:\S*/)?([\w-]+\.\S+)\(\)$|^\s+#\d+ (?:0x\w+ in )?(?:\w+ )??([\w:~<>]+)(?:[ (]|$)")
@@ -135,7 +137,7 @@ pub(crate) fn logged_failures(
         let is_candidate = ["DATA RACE", "Sanitizer: ", "runtime error: "]
             .iter()
             .any(|it| line.contains(it));
-        is_candidate && REPORT.is_match(line) && !NO_REPORT.is_match(line)
+        is_candidate && REPORT.is_match(line) && !line.contains("out-of-memory")
     };
     while let Some((at, mut line)) = lines.next() {
         let signature = if opens_report(&line) {
@@ -265,7 +267,9 @@ mod tests {
     #[test]
     fn other_errors_are_no_findings() {
         let log = "panic: runtime error: index out of range\njava.io.IOException: reset\n\
-                   ==7==ERROR: AddressSanitizer: allocator is out of memory\n==7==LeakSanitizer has encountered a fatal error.";
+                   ==7==ERROR: AddressSanitizer: allocator is out of memory\n==7==LeakSanitizer has encountered a fatal error.\n\
+                   WARNING: ThreadSanitizer: memory layout is incompatible, possibly due to high-entropy ASLR.\n\
+                   WARN rules/quota.lua:12:9: runtime error: nil";
         assert_eq!(signatures(log), [""; 0]);
     }
 

@@ -1,5 +1,8 @@
 //! The flags of `run`, and the value parsers that all commands share.
 
+pub(super) mod jobs;
+pub(super) mod placement;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,8 +11,8 @@ use clap::{Args, ValueEnum};
 use nemesis::Span;
 use nemesis::fault::FilePattern;
 
-use super::jobs::JobOptions;
-use super::placement::Placement;
+use self::jobs::JobOptions;
+use self::placement::Placement;
 use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice};
 use crate::record::traffic::Keep;

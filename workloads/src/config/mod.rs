@@ -6,10 +6,8 @@ mod exercise;
 mod faults;
 mod fit;
 pub(crate) mod hold;
-mod jobs;
 mod load;
 mod omitted;
-mod placement;
 pub(crate) mod schedule;
 pub(crate) mod storm;
 #[cfg(test)]
@@ -33,6 +31,8 @@ use crate::simulation::Simulation;
 use crate::system::{DurationRange, System};
 use crate::workload::{AnyWorkload, OwnWorkload, Phase, Reserved, Weighed};
 
+pub(crate) use args::jobs::{JobOptions, Privilege, require_lab};
+pub(crate) use args::placement::Placement;
 pub(crate) use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, workload};
 pub(crate) use display::command_on;
@@ -44,9 +44,7 @@ pub(crate) use faults::{
     simulates_disk,
 };
 pub(crate) use fit::{prefers_write_once, unsupported_by};
-pub(crate) use jobs::{JobOptions, Privilege, require_lab};
 pub(crate) use omitted::SHAPING_FLAGS;
-pub(crate) use placement::Placement;
 
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
 pub(crate) const LONGEST_LOAD: Duration = Duration::from_secs(300);

@@ -8,9 +8,9 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches};
 use nemesis::plan::specs_named;
 
+use super::args::placement::Placement;
 use super::args::{RunArgs, workload};
 use super::fit::prefers_write_once;
-use super::placement::Placement;
 use super::storm;
 use crate::simulation::Simulation;
 use crate::system::System;

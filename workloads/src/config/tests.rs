@@ -325,7 +325,7 @@ fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
     assert_eq!(settings["keys"], "10 at a time, 400 operations each, zipf:1");
     for (words, expected) in [
         (
-            ["--ops=1000", "--time-limit=30s"],
+            ["--ops=1000", "--rate=1500"],
             "1000 operations take only 666ms, which is too short for faults",
         ),
         (

@@ -8,12 +8,13 @@ use nemesis::fault::MembershipChange;
 use nemesis::{FaultKind, FaultPlan, FaultSpec};
 use rand::RngExt;
 
+use super::args::jobs::require_lab;
+use super::args::placement;
 use super::args::{ClusterKind, RunArgs};
 use super::faults::{LeftOut, families, planned, usual};
 use super::fit::{fitting_workload, unsupported_by};
-use super::jobs::require_lab;
 use super::schedule::Schedule;
-use super::{Settings, placement, schedule, triggers};
+use super::{Settings, schedule, triggers};
 use crate::cluster::{ClusterSpec, DOCKER_NODES, loopback_reason};
 use crate::generator::{Arrivals, Pace};
 use crate::simulation;

@@ -8,10 +8,10 @@ use nemesis::backend::lab::MAX_NODES;
 use nemesis::plan::{FAULT_NAMES, specs_named};
 
 use super::names::{NATIVE_OPERATIONS, OPERATIONS, is_built_in};
+use super::node::startup::ARGS;
 use super::operation::{CallTemplate, Operation, REQUEST};
 use super::problem::{Problem, nearest};
 use super::rules::{self, Place, Rule};
-use super::startup::ARGS;
 use super::template::Template;
 use super::{Deployment, DriverKind, Login, System};
 

@@ -41,7 +41,6 @@ mod rules;
 mod scope;
 mod shipped;
 mod spec;
-mod startup;
 mod stream;
 mod template;
 mod tls;
@@ -61,6 +60,7 @@ pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
 pub(crate) use login::{Login, Secret};
 pub(crate) use member::Member;
 pub(crate) use membership::{MemberCall, MemberRequest};
+pub(crate) use node::startup::ARGS;
 pub(crate) use node::{Node, Ready, StateProbe};
 pub(crate) use operation::{Body, Call, CallTemplate, LeaderProbe, Method, Operation, Rpc, Step};
 pub(crate) use pointer::Pointer;
@@ -74,9 +74,7 @@ pub use rules::Outcome;
 pub(crate) use rules::{Answer, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, VERBATIM, classify};
 pub(crate) use shipped::{HELPER, client_files, shipped_text};
-pub use spec::System;
 pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, ScanPromise};
-pub(crate) use startup::ARGS;
 pub(crate) use stream::Change;
 pub(crate) use stream::Stream;
 pub(crate) use template::{Bindings, JsonTemplate, Template};
@@ -234,6 +232,90 @@ pub(crate) fn is_read(f: &str) -> bool {
 /// Whether the operation `f` writes a value. Without any such operation, no read can be wrong.
 pub(crate) fn is_write(f: &str) -> bool {
     !is_read(f) && !matches!(f, "delete" | "dequeue" | "release" | "receive" | "ack" | "drain")
+}
+
+/// A system under test, as its system file describes it.
+#[derive(Debug, Clone, serde::Deserialize, derive_more::Display)]
+#[serde(from = "spec::RawSystem")]
+#[display("{name}: {about}")]
+pub struct System {
+    /// The name used in histories, reports and folders.
+    pub name: String,
+    /// One line for `workloads list`.
+    pub about: String,
+    /// The client protocol.
+    pub driver: DriverKind,
+    /// The credentials of native clients.
+    pub login: Login,
+    /// The Debian packages that provide the system.
+    pub packages: Vec<String>,
+    /// Faults that are added to the default set for runs in the lab.
+    pub faults: Vec<String>,
+    /// User-defined parameters, usable as placeholders everywhere. Variants may override them.
+    pub params: BTreeMap<String, String>,
+    /// Which nodes clients connect to.
+    pub clients: Clients,
+    /// How a node is started.
+    pub node: Node,
+    /// The readiness check.
+    pub ready: Option<Ready>,
+    /// A request that creates tables, buckets and the like. It is sent once, to the first node, when all are ready.
+    pub setup: Option<Operation>,
+    /// The HTTP requests that find the leader and change the membership, if the system has them.
+    pub requests: nemesis::backend::admin::Requests,
+    /// The leader request, for systems that `requests.leader` cannot describe.
+    pub leader: Option<LeaderProbe>,
+    /// The request for a replica's state, if the system reports it.
+    pub state: Option<StateProbe>,
+    /// How values look on the wire.
+    pub values: Values,
+    /// The supported operations, by their name in histories. Maelstrom's are predefined.
+    pub operation: BTreeMap<String, Operation>,
+    /// Other configurations of the system, by name: `--system NAME:VARIANT`.
+    pub variant: BTreeMap<String, Variant>,
+    /// The folder of the file, used to find programs beside it; `None` for a built-in system.
+    pub here: Option<PathBuf>,
+    /// The path of the file; `None` for a built-in system.
+    pub file: Option<PathBuf>,
+    /// Defaults for runs.
+    pub(crate) defaults: spec::RunDefaults,
+    /// The `[external]` table.
+    pub(crate) external: ExternalFaults,
+    /// The `[client]` table.
+    pub(crate) client: Option<ClientProgram>,
+    /// The `[grpc]` table.
+    pub(crate) grpc: Option<grpc::Protos>,
+    /// Roles, shell commands and the file's own faults.
+    pub(crate) deployment: Deployment,
+    /// The `[tls]` table.
+    pub(crate) tls: Tls,
+    /// The `[vary]` table, without the params that the variant sets.
+    pub(crate) vary: vary::Vary,
+    /// The `[scope]` table.
+    pub(crate) scope: scope::Scope,
+    /// The `[[known_bug]]` tables.
+    pub(crate) known_bugs: Vec<crate::finding::KnownBug>,
+    /// The `[replica]` table.
+    pub(crate) replica: Option<Operation>,
+    /// The `[exercise]` table.
+    pub(crate) exercise: Option<ExerciseTable>,
+    /// The `[workload.*]` tables.
+    pub(crate) workloads: BTreeMap<String, workloads::WorkloadProgram>,
+    pub(crate) revisions: Revisions,
+    /// Whether a log may delete its oldest messages.
+    pub(crate) retention: bool,
+    /// Whether several clusters of this system can run in the lab at once, because they share no file and no server.
+    pub(crate) allows_parallel_runs: bool,
+    /// Whether at most one node may lead in each term.
+    pub(crate) has_exclusive_terms: bool,
+    /// What scans promise. Without it, an operation `scan` belongs to a workload of the user.
+    pub(crate) scans: Option<ScanPromise>,
+    /// A part of the line that a node logs when it receives a snapshot.
+    pub(crate) snapshot_log: Option<String>,
+    /// The patterns of the log lines that are findings.
+    pub(crate) fatal_log: Vec<String>,
+    /// Whether the text came from a pipe, which no other process can read again.
+    pub(crate) is_piped: bool,
 }
 
 impl System {

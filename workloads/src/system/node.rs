@@ -1,13 +1,15 @@
 //! The `[node]`, `[ready]` and `[state]` tables: starting a node and probing it.
 
+pub(super) mod startup;
+
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use self::startup::StartArgs;
 use super::operation::CallTemplate;
 use super::ports::Port;
 use super::role::Role;
-use super::startup::StartArgs;
 use super::template::{Bindings, JsonTemplate, Template};
 use super::{Answer, Pointer, StatusPattern};
 

@@ -91,7 +91,11 @@ fn a_rename_without_a_sync_is_one_finding_that_names_the_file_and_replays() {
     assert!(report.contains("class=\"window\"") && report.contains("class=\"lost\""));
     let moved = dir.path().join("moved");
     fs::rename(finding["folder"].as_str().expect("a path"), &moved).expect("it exists");
-    let out = expect(dir.path(), &format!("crash --replay {}", moved.display()), 1);
+    let out = expect(
+        dir.path(),
+        &format!("crash --replay {} --run-program", moved.display()),
+        1,
+    );
     assert!(
         out.contains("invalid: the store does not open") && out.contains("JSONDecodeError"),
         "{out}"

@@ -73,7 +73,7 @@ fn hunt_that_left_classic_scenarios_untried_does_not_pass() {
 fn data_race_is_a_finding_although_the_node_lives_on() {
     let line = format!("run --system {JOURNAL}:racy --nemesis none --time-limit 2s");
     let out = exits(folder().path(), &line, 1);
-    assert!(out.contains("assertion at main.put: DATA RACE"), "{out}");
+    assert!(out.contains("at main.put: DATA RACE"), "{out}");
 }
 
 #[test]

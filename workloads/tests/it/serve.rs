@@ -168,7 +168,7 @@ fn runs_files_and_comparisons_are_served_and_nothing_else() {
         body.contains("2 of 2 runs") && body.contains("stale-read") && !body.contains("<img src=x"),
         "{body}"
     );
-    let (_, _, body) = server.get("/?verdict=illegal&system=kvnode");
+    let (_, _, body) = server.get("/?verdict=invalid&system=kvnode");
     assert!(
         body.contains("1 of 2 runs") && body.contains(OTHER) && !body.contains(RUN),
         "{body}"

@@ -113,10 +113,16 @@ fn restart_loops_repeat_only_deliberate_exits() {
             assert_eq!(status.signal(), Some(signal as i32));
         }
     }
-    assert_eq!(start_script(galera, "kill -ABRT $$").code(), Some(42));
-    let assertion = "echo '[ERROR] mysqld got signal 6 ;' >&2; kill -ABRT $$";
+    let abort = |line| start_script(galera, &format!("echo '[ERROR] {line}' >&2; kill -ABRT $$"));
     assert_eq!(
-        start_script(galera, assertion).signal(),
-        Some(Signal::SIGABRT as i32)
+        abort("WSREP: Will never receive state. Need to abort.").code(),
+        Some(42)
     );
+    for line in [
+        "mysqld got signal 6 ;",
+        "WSREP: Certification exception",
+        "WSREP: inconsistent state",
+    ] {
+        assert_eq!(abort(line).signal(), Some(Signal::SIGABRT as i32), "{line}");
+    }
 }

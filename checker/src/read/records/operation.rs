@@ -132,7 +132,8 @@ pub(super) fn error(row: &mut Row, options: &ReadOptions) -> Option<String> {
         Value::Str(text) if text.is_empty() || text.eq_ignore_ascii_case("ok") => None,
         Value::Str(text) if means_no_error(&text) && options.rules == ImportRules::Current => None,
         Value::Str(text) => Some(text.into()),
-        other => Some(other.to_string()),
+        other => Some(other.to_string())
+            .filter(|it| options.rules != ImportRules::Current || !matches!(&**it, "[]" | "{}")),
     }
 }
 

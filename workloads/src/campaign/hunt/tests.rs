@@ -314,8 +314,13 @@ fn storms_that_stall_get_only_their_share_of_the_time() {
 #[ignore = "needs FUSE"]
 fn pass_says_how_much_was_not_tested_and_the_table_agrees() {
     let hunt = hunt("--system etcd").expect("valid");
-    let past = simulate(&hunt, 3, |_| {});
-    let summary = summary(&hunt, &past);
+    let all = first_tries_with(&hunt, |it| {
+        it.observation.situations.insert(Situation::Failover, 1);
+    });
+    let mut summaries = (1..all.len()).map(|runs| summary(&hunt, &all[..runs]));
+    let summary = summaries
+        .find(|it| it.verdict == HuntVerdict::Valid)
+        .expect("an early pass");
     let (_, untested) = summary.sentence.split_once("Not tested: ").expect("a list");
     assert!(summary.sentence.starts_with("VALID") && untested.ends_with("the crash states"));
     let rows = Vec::from_iter(summary.table().skip(1).take(4));
@@ -733,7 +738,8 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
     let mut past = simulate(&hunt, 4, |_| {});
     past[2].observation.faults.insert("power-failure".to_owned(), 3);
     let report = |past: &[Entry]| {
-        [summary(&hunt, past).sentence, untested(&hunt, past)].map(|text| text.contains("power-failure"))
+        [verdict(past, true, End::Finished).1, untested(&hunt, past)]
+            .map(|text| text.contains("power-failure"))
     };
     assert_eq!(report(&past), [false, false]);
     past[2].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);

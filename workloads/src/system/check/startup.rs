@@ -1,8 +1,8 @@
 //! Validation of how nodes are started: their placeholders, ports and arguments.
 
 use super::{NODE_PLACEHOLDERS, known};
+use crate::system::node::startup::ARGS;
 use crate::system::problem::Problem;
-use crate::system::startup::ARGS;
 use crate::system::{Deployment, DriverKind, Node, System, Template};
 
 /// The list placeholders, which expand to separate arguments for each member.

@@ -116,7 +116,7 @@ pub(crate) enum ScanPromise {
 /// The fields are documented at [`System`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RawSystem {
+pub(in crate::system) struct RawSystem {
     name: String,
     #[serde(default)]
     about: String,

@@ -1,120 +1,25 @@
-//! [`System`]: everything that a system file says, read and checked once.
+//! Reads a system file into a [`System`], and checks it.
 
 mod file;
 mod loopback;
 mod sizes;
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::custom_fault::CustomKind;
-use super::deployment::Deployment;
-use super::exercise::ExerciseTable;
-use super::external::ExternalFaults;
-use super::grpc::{self, Protos};
+use super::grpc;
 use super::membership::{MemberCall, MemberRequest};
 use super::problem::{self, Problem};
-use super::program::{self, ClientProgram};
-use super::scope::Scope;
-use super::tls::Tls;
-use super::vary::Vary;
-use super::workloads::WorkloadProgram;
-use super::{
-    Clients, DriverKind, LeaderProbe, Login, Node, Operation, Ready, Role, StateProbe, SystemError, Values,
-    Variant, check, embedded, shipped,
-};
+use super::program;
+use super::{DriverKind, Role, System, SystemError, check, embedded, shipped};
 use crate::secrets;
-use file::RawSystem;
+pub(super) use file::RawSystem;
 pub(super) use file::RunDefaults;
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions, ScanPromise};
 
 /// The default rate and concurrency of a system with background workers. A backlog does not slow the clients down, so
 /// the usual rate would queue far more work than the run can wait for.
 const WORKERS_LOAD: (f64, u16) = (30.0, 4);
-
-/// A system under test, as its system file describes it.
-#[derive(Debug, Clone, serde::Deserialize, derive_more::Display)]
-#[serde(from = "RawSystem")]
-#[display("{name}: {about}")]
-pub struct System {
-    /// The name used in histories, reports and folders.
-    pub name: String,
-    /// One line for `workloads list`.
-    pub about: String,
-    /// The client protocol.
-    pub driver: DriverKind,
-    /// The credentials of native clients.
-    pub login: Login,
-    /// The Debian packages that provide the system.
-    pub packages: Vec<String>,
-    /// Faults that are added to the default set for runs in the lab.
-    pub faults: Vec<String>,
-    /// User-defined parameters, usable as placeholders everywhere. Variants may override them.
-    pub params: BTreeMap<String, String>,
-    /// Which nodes clients connect to.
-    pub clients: Clients,
-    /// How a node is started.
-    pub node: Node,
-    /// The readiness check.
-    pub ready: Option<Ready>,
-    /// A request that creates tables, buckets and the like. It is sent once, to the first node, when all are ready.
-    pub setup: Option<Operation>,
-    /// The HTTP requests that find the leader and change the membership, if the system has them.
-    pub requests: nemesis::backend::admin::Requests,
-    /// The leader request, for systems that `requests.leader` cannot describe.
-    pub leader: Option<LeaderProbe>,
-    /// The request for a replica's state, if the system reports it.
-    pub state: Option<StateProbe>,
-    /// How values look on the wire.
-    pub values: Values,
-    /// The supported operations, by their name in histories. Maelstrom's are predefined.
-    pub operation: BTreeMap<String, Operation>,
-    /// Other configurations of the system, by name: `--system NAME:VARIANT`.
-    pub variant: BTreeMap<String, Variant>,
-    /// The folder of the file, used to find programs beside it; `None` for a built-in system.
-    pub here: Option<PathBuf>,
-    /// The path of the file; `None` for a built-in system.
-    pub file: Option<PathBuf>,
-    /// Defaults for runs.
-    pub(crate) defaults: RunDefaults,
-    /// The `[external]` table.
-    pub(crate) external: ExternalFaults,
-    /// The `[client]` table.
-    pub(crate) client: Option<ClientProgram>,
-    /// The `[grpc]` table.
-    pub(crate) grpc: Option<Protos>,
-    /// Roles, shell commands and the file's own faults.
-    pub(crate) deployment: Deployment,
-    /// The `[tls]` table.
-    pub(crate) tls: Tls,
-    /// The `[vary]` table, without the params that the variant sets.
-    pub(crate) vary: Vary,
-    /// The `[scope]` table.
-    pub(crate) scope: Scope,
-    /// The `[[known_bug]]` tables.
-    pub(crate) known_bugs: Vec<crate::finding::KnownBug>,
-    /// The `[replica]` table.
-    pub(crate) replica: Option<Operation>,
-    /// The `[exercise]` table.
-    pub(crate) exercise: Option<ExerciseTable>,
-    /// The `[workload.*]` tables.
-    pub(crate) workloads: BTreeMap<String, WorkloadProgram>,
-    pub(crate) revisions: Revisions,
-    /// Whether a log may delete its oldest messages.
-    pub(crate) retention: bool,
-    /// Whether several clusters of this system can run in the lab at once, because they share no file and no server.
-    pub(crate) allows_parallel_runs: bool,
-    /// Whether at most one node may lead in each term.
-    pub(crate) has_exclusive_terms: bool,
-    /// What scans promise. Without it, an operation `scan` belongs to a workload of the user.
-    pub(crate) scans: Option<ScanPromise>,
-    /// A part of the line that a node logs when it receives a snapshot.
-    pub(crate) snapshot_log: Option<String>,
-    /// The patterns of the log lines that are findings.
-    pub(crate) fatal_log: Vec<String>,
-    /// Whether the text came from a pipe, which no other process can read again.
-    pub(crate) is_piped: bool,
-}
 
 impl System {
     /// Finds a system by built-in name (`etcd`) or by path. A variant's name may follow after a colon

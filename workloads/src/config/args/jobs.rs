@@ -8,8 +8,8 @@ use clap::{Args, ValueEnum};
 use nemesis::Ability;
 use nemesis::backend::lab::Net;
 
-use super::Settings;
-use super::args::{ClusterKind, duration};
+use super::{ClusterKind, duration};
+use crate::config::Settings;
 
 /// Flags of `soak`, `matrix` and `hunt`.
 #[derive(Debug, Clone, PartialEq, Args)]

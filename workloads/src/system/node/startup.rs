@@ -2,9 +2,9 @@
 
 use serde::Deserialize;
 
-use super::node::Node;
-use super::ports::Port;
-use super::template::Template;
+use super::Node;
+use crate::system::ports::Port;
+use crate::system::template::Template;
 
 /// The placeholder for [`StartArgs`] in the command.
 pub(crate) const ARGS: &str = "args...";
@@ -25,7 +25,7 @@ pub(crate) struct StartArgs {
 }
 
 impl StartArgs {
-    pub(super) fn templates(&self) -> impl Iterator<Item = &Template> {
+    pub(in crate::system) fn templates(&self) -> impl Iterator<Item = &Template> {
         [&self.first, &self.others, &self.bootstrap, &self.join]
             .into_iter()
             .flatten()
@@ -44,7 +44,7 @@ impl Node {
     }
 
     /// Whether the port for clients differs from node to node.
-    pub(super) fn has_own_ports(&self) -> bool {
+    pub(in crate::system) fn has_own_ports(&self) -> bool {
         !matches!(self.port, Port::Same(_))
     }
 
@@ -54,7 +54,7 @@ impl Node {
     }
 
     /// Whether all nodes start at once, in their own directories, with the same port and arguments.
-    pub(super) fn is_plain(&self) -> bool {
+    pub(in crate::system) fn is_plain(&self) -> bool {
         !(self.localhost || self.run_in_data || self.in_turn() || self.has_own_ports())
             && self.ports.is_empty()
             && self.args.templates().next().is_none()
@@ -84,7 +84,7 @@ impl Node {
 
     /// The length of the shortest list of ports, which limits the number of nodes. `None` if no port is given as a
     /// list.
-    pub(super) fn listed_nodes(&self) -> Option<usize> {
+    pub(in crate::system) fn listed_nodes(&self) -> Option<usize> {
         let lengths = self.all_ports().filter_map(|(_, port)| match port {
             Port::Listed(ports) => Some(ports.len()),
             _ => None,
@@ -93,7 +93,7 @@ impl Node {
     }
 
     /// Fails unless each of `nodes` nodes has all its ports.
-    pub(super) fn require_ports(&self, nodes: usize) -> Result<(), String> {
+    pub(in crate::system) fn require_ports(&self, nodes: usize) -> Result<(), String> {
         for (name, port) in self.all_ports() {
             if let Some(place) = (0..nodes).find(|place| port.at(*place).is_none()) {
                 return Err(format!(

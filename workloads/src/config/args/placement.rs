@@ -9,7 +9,7 @@ use nemesis::backend::kubernetes::PodFlags;
 use nemesis::backend::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
 
-use super::args::{CLUSTER, ClusterKind, RunArgs};
+use super::{CLUSTER, ClusterKind, RunArgs};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{ClusterSpec, External, Isolation, LabNetwork, Project, parse_endpoint};
 use crate::system::{DriverKind, System};
@@ -112,7 +112,7 @@ impl Placement {
     }
 
     /// The kind of cluster, as reports name it.
-    pub(super) fn name(&self, kind: ClusterKind) -> &'static str {
+    pub(in crate::config) fn name(&self, kind: ClusterKind) -> &'static str {
         match kind {
             _ if !self.endpoints.is_empty() => "external",
             _ if self.pods.selector.is_some() => "kubernetes",
@@ -137,7 +137,7 @@ impl Placement {
 }
 
 /// `args` with the number of nodes that the user's own cluster has. Refuses the flags that need the lab.
-pub(super) fn fitted(args: &RunArgs, spec: &ClusterSpec) -> Result<RunArgs> {
+pub(in crate::config) fn fitted(args: &RunArgs, spec: &ClusterSpec) -> Result<RunArgs> {
     let mut args = args.clone();
     let Some(nodes) = spec.nodes() else {
         return Ok(args);
@@ -159,7 +159,7 @@ pub(super) fn fitted(args: &RunArgs, spec: &ClusterSpec) -> Result<RunArgs> {
 }
 
 /// Makes faults such as `kill-n2` target the second node, whatever its name is.
-pub(super) fn rename_targets(families: &mut [Vec<FaultSpec>], names: &[NodeId]) {
+pub(in crate::config) fn rename_targets(families: &mut [Vec<FaultSpec>], names: &[NodeId]) {
     for fault in families.iter_mut().flatten() {
         let targets = match &mut fault.kind {
             FaultKind::Partition {
