@@ -110,7 +110,7 @@ pub(crate) fn means_no_error(text: &str) -> bool {
     matches!(text.trim(), "" | "0" | "-" | "[]" | "{}")
         || matches!(
             &*letters(text),
-            "nil" | "null" | "none" | "undefined" | "ok" | "success" | "noerror" | "false" | "na"
+            "nil" | "null" | "none" | "undefined" | "ok" | "success" | "noerror" | "false" | "na" | "nan"
         )
 }
 
@@ -134,7 +134,7 @@ fn known_field(name: &str) -> Option<&'static str> {
 /// digits, such as an ETag, is left out of its reply, unless it looks like an error.
 pub(crate) fn unclear_fields(path: &str, value: &Json, replies: &mut Vec<String>) {
     let name = path.rsplit('.').next().unwrap_or(path);
-    let names_failure = || looks_like_failure(name);
+    let names_failure = || looks_like_failure(name) || has_any(name, "cancel pending");
     let names_outcome = || has_any(name, "result output outcome status state reason response code");
     let text = match value {
         Json::Object(fields) => {
@@ -148,7 +148,11 @@ pub(crate) fn unclear_fields(path: &str, value: &Json, replies: &mut Vec<String>
                 .take(1)
                 .for_each(|item| unclear_fields(path, item, replies));
         }
-        Json::Number(code) if letters(name).starts_with("err") && code.as_i64() != Some(0) => {
+        Json::Number(code)
+            if code.as_i64() != Some(0)
+                && (letters(name).starts_with("err")
+                    || matches!(&*letters(name), "rc" | "exit" | "exitcode" | "returncode")) =>
+        {
             code.to_string()
         }
         Json::Bool(truth) if *truth == names_failure() => truth.to_string(),

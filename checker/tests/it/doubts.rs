@@ -35,6 +35,8 @@ fn correct_history_with_an_unclear_response_is_not_invalid() {
         (r#""output":{"stored":false}"#, "output.stored=false"),
         (r#""failed":true"#, "failed=true"),
         (r#""code":503"#, "code=503"),
+        (r#""rc":1"#, "rc=1"),
+        (r#""cancelled":true"#, "cancelled=true"),
         (r#""errno":110"#, "errno=110"),
         (r#""errors":["busy"]"#, "errors=busy"),
         (r#""output":"READONLY""#, "output=READONLY"),
@@ -190,7 +192,11 @@ fn ignored_argument_withholds_an_invalid_verdict() {
         1,
         "",
     );
-    for harmless in [r#""latency":7"#, r#""error":[]"#] {
+    for harmless in [
+        r#""latency":7"#,
+        r#""error":[]"#,
+        r#""error":{"code":0,"message":""}"#,
+    ] {
         assert_run(&[&put(harmless)], "check a", 1, "");
     }
 }

@@ -134,6 +134,14 @@ fn top_frame(trace: &str) -> Option<String> {
         )
     };
     let (python, frame, plumbing) = (regex(r#"^  File ".*, in (\S+)"#), regex(FRAME), regex(PLUMBING));
+    // If a deferred function of Go panics again, the frames of the first panic follow the last call of `panic`.
+    let stack = trace
+        .split("\n\ngoroutine ")
+        .nth(1)
+        .filter(|_| trace.contains("[recovered"));
+    let trace = stack
+        .and_then(|it| Some(it.rsplit_once("\npanic(")?.1))
+        .unwrap_or(trace);
     let lines = || trace.lines().take(200);
     let own = lines().filter(|line| !line.contains("/lib/python") || line.contains("-packages/"));
     name(

@@ -8,7 +8,12 @@ use regex_lite::{Captures, Regex};
 use super::words::constant_words;
 
 /// Each pattern, with its replacement, turns a report of several lines into one line with the reason.
-const REPORTS: [(&str, &str); 7] = [
+const REPORTS: [(&str, &str); 12] = [
+    // The frames of a Python exception group, which are the same for all of its members.
+    (
+        r"(?s) *[+|] Exception Group Traceback.*?\| \w*ExceptionGroup: [^\n]*",
+        "",
+    ),
     // The borders of Python's exception groups.
     (r"(?m)^ +\| |\n +\+-[-+].*", ""),
     // Python's exceptions at exit, after an uncaught one.
@@ -20,6 +25,17 @@ const REPORTS: [(&str, &str); 7] = [
     (
         r"(?m)^((\S.*)\n\nThe above exception was the direct cause.*\n\nTraceback.*\n(?: .*\n)*\S.*)",
         "$1, from $2",
+    ),
+    // A Python assertion without a message.
+    (r"(?m)^( +(assert .*)\n(?: +[\^~]+\n)?AssertionError)$", "$1: $2"),
+    // An assertion of C or C++, whose condition follows a long function name.
+    (r"(?m)^(.*:\d+: .*: (Assertion `.*' failed)\.)$", "$2: $1"),
+    // Redis.
+    (r"(ASSERTION FAILED) ===\n.*==> ", "$1 "),
+    // Ruby.
+    (
+        r"(?m)^\S+\.rb:\d+:in [`'](.*?)': (.*) \(([A-Z][\w:]*)\)$",
+        "fatal error: $3 in $1: $2",
     ),
     // C++.
     (
@@ -44,7 +60,7 @@ const CLOSING: &str = r"(?m)^(?:(?:Node\.js|Bun) v\d|\(Use `node --trace-|Crash 
 /// An error whose reason is on the next line.
 const OPEN: &str = r"(?mi)^((?:\S.*\b(?:fatal|critical)\b.*|(?:fatal|error|panic)\b.*):) *\n[ \t]*(\S.*)";
 /// The words that a signature has if its crash gave no reason, or if it was made from a closing line.
-const NO_REASON: &str = r"(?i)^(?:(?:killed by )?(?:signal )?SIG[A-Z]+|exit (?:code|status)|(?:Node js|Bun)(?: Linux)?|Use node trace.*|Crash dump is being written.*|Kernel pid terminated(?: application_controller)?|terminate called(?: without an active exception| recursively| after throwing an instance of std \w+)?|A fatal error has been detected.*|If you would like to submit.*|The crash happened outside.*|See problematic frame.*|An error report file.*|npm .*|Aborted|Aborting|Killed|(?:Fatal Python error )?Segmentation fault|Bus error|Illegal instruction)(?: core dumped)?$";
+const NO_REASON: &str = r"(?i)^(?:(?:killed by )?(?:signal )?SIG[A-Z]+|exit (?:code|status)|(?:Node js|Bun)(?: Linux)?|Use node trace.*|Crash dump is being written.*|Kernel pid terminated(?: application_controller)?|terminate called(?: without an active exception| recursively| after throwing an instance of std \w+)?|A fatal error has been detected.*|If you would like to submit.*|The crash happened outside.*|See problematic frame.*|An error report file.*|npm .*|(?:(?:fatal|unrecoverable|unexpected|internal|error|failure|assertion|failed|exiting|aborting|shutting|down) ?)+|Aborted|Aborting|Killed|(?:Fatal Python error )?Segmentation fault|Bus error|Illegal instruction)(?: core dumped)?$";
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a valid pattern")

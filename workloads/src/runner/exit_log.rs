@@ -281,7 +281,7 @@ mod tests {
     }
 
     /// What runtimes print when they die for a REASON.
-    const REPORTS: [&str; 8] = [
+    const REPORTS: [&str; 14] = [
         "/db.js:2\nfail();\n^\n\nError: REASON\n    at replay (/db.js:2:27)\n\nNode.js v20.20.2",
         "terminate called after throwing an instance of 'std::runtime_error'\n  what():  REASON",
         "Error: cannot open the store\n\nCaused by:\n    0: recovery failed\n    1: REASON",
@@ -292,6 +292,16 @@ mod tests {
         "Traceback (most recent call last):\n  File \"s.py\", line 3, in load\nValueError: REASON\n\n\
          The above exception was the direct cause of the following exception:\n\n\
          Traceback (most recent call last):\n  File \"s.py\", line 9, in <module>\nRuntimeError: cannot start",
+        "  + Exception Group Traceback (most recent call last):\n  |   File \"s.py\", line 9, in <module>\n  \
+         | ExceptionGroup: unhandled errors in a TaskGroup\n  +-+--- 1 ---\n    | Traceback (most recent call last):\n    \
+         |   File \"s.py\", line 3, in apply\n    | KeyError: REASON\n    +---",
+        "Traceback (most recent call last):\n  File \"s.py\", line 3, in apply\n    assert REASON\nAssertionError",
+        "db: e.cc:9: void acme::storage::Engine::Apply(const acme::raft::Entry&, acme::storage::Batch*, bool): \
+         Assertion `REASON' failed.",
+        "1:M # === ASSERTION FAILED ===\n1:M # ==> db.c:12 'REASON' is not true",
+        "/app/db.rb:3:in `replay': REASON (IOError)\n\tfrom /app/main.rb:9:in `<main>'",
+        "panic: nil map [recovered]\n\tpanic: nil map\n\ngoroutine 1 [running]:\nmain.main.func1()\n\tm.go:8\n\
+         panic({0x4, 0x4})\n\tpanic.go:8\nmain.REASON()\n\tm.go:5",
         "FATAL cannot start:\n  REASON",
         "REASON\nexit status 1",
     ];
@@ -311,7 +321,7 @@ mod tests {
     fn accepting_one_crash_of_a_runtime_accepts_no_other() {
         for report in REPORTS {
             let [first, second] =
-                ["gap in the log", "bad checksum"].map(|it| crash(&report.replace("REASON", it)));
+                ["gap_in_log", "bad_checksum"].map(|it| crash(&report.replace("REASON", it)));
             let signature = first.signature.to_string();
             assert!(accepts(&signature, first), "{signature}: {report}");
             assert!(!accepts(&signature, second), "{signature}: {report}");

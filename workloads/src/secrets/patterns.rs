@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use regex_lite::{Captures, Regex};
 
 /// How the name of a credential ends.
-const NAME: &str = "(?:passw(?:or)?d|passphrase|(?:require|_)pass|[_;]pwd|masterauth|secret|token|(?:api|access|account|secret)[-_]?key|authorization|cookie)";
+const NAME: &str = "(?:passw(?:or)?d|passphrase|(?:require|_)pass|[_;]pwd|masterauth|(?:redis|valkey)cli_auth|secret|token|(?:api|access|account|secret)[-_]?key|authorization|cookie)";
 
 /// The first group of each is a credential. The last is for unquoted values, which in a program are variables.
 static PATTERNS: LazyLock<[Regex; 8]> = LazyLock::new(|| {

@@ -111,6 +111,7 @@ fn credentials_are_replaced_in_place_and_then_in_logs() {
         r#"command = ["redis-server", "--requirepass", "hunter2", "--port", "1"]"#,
         r#"shell = "PGPASSWORD=hunter2 psql && mysql --password=hunter2""#,
         r#"url = "postgres://app:hunter2@{address}/db""#,
+        "env.REDISCLI_AUTH = 'hunter2'",
         "params.pw = 'hunter2'\nheaders.Authorization = 'Bearer {pw}'",
         r#"login = "guest:hunter2""#,
         "mysql = 'app:hunter2@tcp(db:3306)/app'\nlocal = 'app:hunter2@/app'",

@@ -1,6 +1,6 @@
 //! Interprets one record: its function, its values and its outcome.
 
-use super::row::Row;
+use super::row::{Row, is_zero};
 use crate::history::replies::{
     is_missing_key_code, is_plain_write, means_missing_key, means_no_error, means_no_response, unclear_fields,
 };
@@ -132,8 +132,13 @@ pub(super) fn error(row: &mut Row, options: &ReadOptions) -> Option<String> {
         Value::Str(text) if text.is_empty() || text.eq_ignore_ascii_case("ok") => None,
         Value::Str(text) if means_no_error(&text) && options.rules == ImportRules::Current => None,
         Value::Str(text) => Some(text.into()),
-        other => Some(other.to_string())
-            .filter(|it| options.rules != ImportRules::Current || !matches!(&**it, "[]" | "{}")),
+        Value::List(items) if items.is_empty() && options.rules == ImportRules::Current => None,
+        Value::Map(fields)
+            if fields.iter().all(|it| is_zero(&it.1)) && options.rules == ImportRules::Current =>
+        {
+            None
+        }
+        other => Some(other.to_string()),
     }
 }
 

@@ -328,7 +328,7 @@ fn pass_says_how_much_was_not_tested_and_the_table_agrees() {
         Vec::from_iter(rows.iter().map(|it| it[0].as_str())),
         ["scenarios", "storms", "holds", "workloads"]
     );
-    for [name, tried, rest] in rows {
+    for [name, tried, rest] in rows.into_iter().filter(|it| !it[2].is_empty()) {
         let counts = Vec::from_iter(
             tried
                 .split(" of ")
