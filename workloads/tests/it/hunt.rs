@@ -126,7 +126,7 @@ fn a_killed_hunt_resumes_and_a_sound_store_passes() {
         (&json!("unknown"), &json!(false))
     );
 
-    let text = exits(dir.path(), &line, 0);
+    let text = exits(dir.path(), &line, 2);
     let after = summary(&out);
     assert_eq!(
         (&after["runs"], &after["coverage"][0]),
@@ -137,6 +137,8 @@ fn a_killed_hunt_resumes_and_a_sound_store_passes() {
         text.contains("resuming") && after["faults"]["kill"].as_u64() > Some(0),
         "{text}"
     );
+    // Three runs leave classic scenarios untried.
+    exits(dir.path(), &line.replace("--runs 3", "--runs 10"), 0);
     let refused = exits(dir.path(), &format!("{line} --seed 2"), 255);
     assert!(refused.contains("--fresh"), "{refused}");
 }
@@ -301,7 +303,8 @@ fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
         "hunt --system {system} {GENTLY} --nemesis kill-all --runs 3 --out {}",
         out.display()
     );
-    let text = exits(dir.path(), &line, 0);
+    let text = exits(dir.path(), &line, 2);
+    assert!(text.contains("classic scenarios had no conclusive run"), "{text}");
     let result = summary(&out);
     let journal = fs::read_to_string(out.join("trials.jsonl")).expect("a journal");
     let last: Value = serde_json::from_str(journal.lines().last().expect("a run")).expect("JSON");
