@@ -24,7 +24,7 @@ use crate::verdict::{
     Analysis, CheckOptions, Limit, Linearization, ModelName, Stand, Verdict, Violations, Witness,
 };
 
-pub use durable::durable;
+pub use durable::{durable, keys_with_losses};
 pub use evidence::untested;
 
 /// Decides whether a history is linearizable.

@@ -75,7 +75,7 @@ pub mod transactions;
 mod verdict;
 
 pub use broker::log::RETENTION;
-pub use check::{check, check_key_first, check_model, durable, untested};
+pub use check::{check, check_key_first, check_model, durable, keys_with_losses, untested};
 pub use convergence::{Convergence, check_convergence};
 pub use explain::timeline;
 pub use measure::{

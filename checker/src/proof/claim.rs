@@ -162,7 +162,8 @@ impl Claim {
             return Some(Fault::new("model", problem));
         }
         if let Some(question) = self.question
-            && model != ModelName::Program
+            && !matches!(model, ModelName::Program | ModelName::UniqueIds)
+            && !model.is_broker()
             && self.visibility(history, model).is_empty()
             && self.eventual(history).is_none()
             && (question == Asked::Transactions) != model.is_transactional()

@@ -13,6 +13,7 @@ mod convergence;
 mod counterexample;
 mod cycle;
 mod invariants;
+mod messages;
 mod outcome;
 mod sequential;
 mod transactions;
@@ -86,13 +87,11 @@ pub fn verify(
         return Ok(Proof::Undecided(why));
     }
     let model = model_of(history, options)?;
-    if model.is_broker() || model == ModelName::UniqueIds {
-        return Ok(Proof::Undecided(format!(
-            "results of model {model} contain no proof; repeat the check with `checker check`"
-        )));
-    }
     if let Some(fault) = claim.contradicts(history, model) {
         return Ok(fault.into());
+    }
+    if model.is_broker() || model == ModelName::UniqueIds {
+        return Ok(messages::verify(&claim, history, model).unwrap_or_else(Proof::from));
     }
     if let Some(promise) = claim.eventual(history).filter(|_| wanted.is_empty()) {
         let state = Replicated::of(history, options)?;

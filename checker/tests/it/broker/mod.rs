@@ -9,7 +9,7 @@ use std::process::Command;
 
 use checker::broker::{self, BrokerAnalysis};
 use checker::history::History;
-use checker::{CheckOptions, ReadOptions};
+use checker::{CheckOptions, Proof, ReadOptions, Required, Verdict};
 use serde_json::{Value as Json, json};
 
 /// A history under construction, as JSON lines.
@@ -35,12 +35,57 @@ impl Script {
     fn try_check(&self) -> Result<BrokerAnalysis, String> {
         let history =
             History::read(self.text().as_bytes(), None, &ReadOptions::default()).expect("a history");
-        broker::check(&history, &CheckOptions::default()).map_err(|error| error.to_string())
+        let result = broker::check(&history, &CheckOptions::default()).map_err(|error| error.to_string())?;
+        if let Verdict::Illegal(_) = result.analysis.verdict {
+            let proof = verified(&serde_json::to_value(&result).expect("JSON"), &history);
+            assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}\n{}", self.text());
+        }
+        Ok(result)
     }
 
     fn check(&self) -> BrokerAnalysis {
         self.try_check()
             .unwrap_or_else(|error| panic!("{error}\n{}", self.text()))
+    }
+}
+
+fn verified(results: &Json, history: &History) -> Proof {
+    checker::verify(
+        &results.to_string(),
+        history,
+        &CheckOptions::default(),
+        Required::Any,
+    )
+    .expect("a claim")
+}
+
+#[test]
+fn verifier_rejects_a_loss_that_the_history_refutes() {
+    let script = |received: Json| {
+        let mut script = Script::new(json!({ "model": "broker-queue" }));
+        script.event(0, "invoke", "publish", json!(1));
+        script.event(0, "ok", "publish", json!(1));
+        script.event(1, "invoke", "receive", Json::Null);
+        script.event(1, "ok", "receive", received);
+        script.event(1, "invoke", "drain", Json::Null);
+        script.event(1, "ok", "drain", json!([]));
+        script
+    };
+    let history = |script: Script| {
+        History::read(script.text().as_bytes(), None, &ReadOptions::default()).expect("read")
+    };
+    let mut lost = serde_json::to_value(script(Json::Null).check()).expect("JSON");
+    assert_eq!(lost["counterexample"]["anomaly"], "lost");
+    assert!(matches!(
+        verified(&lost, &history(script(json!(1)))),
+        Proof::Wrong(_)
+    ));
+    for other in ["redelivered", "unexpected", "out-of-order", "G1c"] {
+        lost["counterexample"]["anomaly"] = other.into();
+        assert!(
+            matches!(verified(&lost, &history(script(Json::Null))), Proof::Wrong(_)),
+            "{other}"
+        );
     }
 }
 
