@@ -16,7 +16,7 @@ const SAMPLED_FAULTS: usize = 12;
 
 /// The hypothesis that explains a wrong read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Discrepancy {
+pub(crate) enum Discrepancy {
     AppliedTwice,
     FailedButApplied,
     /// Acknowledged changes are absent from the read. `for_good` is whether the last read of the history is still
@@ -28,13 +28,13 @@ pub(super) enum Discrepancy {
     Unexplained,
 }
 
-pub(super) struct WrongBalance<'a> {
-    pub(super) read: Operation<'a>,
+pub(crate) struct WrongBalance<'a> {
+    pub(crate) read: Operation<'a>,
     /// The invocation time of the last correct read before it.
-    pub(super) right_at: Nanos,
-    pub(super) discrepancy: Discrepancy,
+    pub(crate) right_at: Nanos,
+    pub(crate) discrepancy: Discrepancy,
     /// The changes that explain it, by invocation.
-    pub(super) changes: Vec<Operation<'a>>,
+    pub(crate) changes: Vec<Operation<'a>>,
 }
 
 /// An operation and what it adds to each account.
@@ -74,7 +74,7 @@ impl Excess {
 }
 
 /// Explains the first of `reads` that the recorded changes cannot produce. `None` for other workloads.
-pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -> Option<WrongBalance<'a>> {
+pub(crate) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -> Option<WrongBalance<'a>> {
     let header = history.header();
     let initial = match header.model.as_deref()? {
         "counter" => 0,
@@ -169,7 +169,7 @@ pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -
 ///
 /// That time is the end of the run, or else the start of a fault, because the fault's indeterminate transfers can hide
 /// an earlier loss. The second case applies only if some node was up to date before the first fault.
-pub(super) fn read_without_transfers<'a>(history: &'a History, conduct: &Conduct) -> Option<Operation<'a>> {
+pub(crate) fn read_without_transfers<'a>(history: &'a History, conduct: &Conduct) -> Option<Operation<'a>> {
     let initial = history.header().other.get("untouched-balance")?.as_i64()?;
     let changes = Vec::from_iter(history.operations().filter_map(change));
     let is_wrong = |read: &&Operation<'_>| !excess(**read, &changes, initial).is_right();

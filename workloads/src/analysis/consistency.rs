@@ -8,7 +8,7 @@ use checker::{Analysis, CheckOptions, Eventual, ModelName, Visibility, check_con
 
 use super::Conduct;
 use crate::system::ProgramCommand;
-use crate::workload::is_checked_at_the_end;
+use crate::workload::{WRITE_ONCE, is_checked_at_the_end};
 
 /// The field of a history's header that names the model. Without it, the model is the default.
 pub(crate) const HEADER_FIELD: &str = "consistency";
@@ -139,8 +139,10 @@ impl Consistency {
                     "eventual consistency has no rules for the {name} workload; use --workload register, cas-register or set"
                 )
             }
-            Self::Durable if model != "set" => {
-                bail!("durability is checked with the set workload, not with {name}; use --workload set")
+            Self::Durable if model != "set" && name != WRITE_ONCE.name => {
+                bail!(
+                    "the {name} workload overwrites its values, so it cannot check durability; use --workload set or write-once"
+                )
             }
             _ => Ok(()),
         }
@@ -200,26 +202,18 @@ pub(crate) fn check(
     }
     let consistency = Consistency::of(history.header())?;
     let options = consistency.options(options.clone());
-    let has_proof = matches!(
-        consistency,
-        Consistency::Sequential | Consistency::Linearizable | Consistency::Transactions(_)
-    );
     let analysis = match consistency {
         Consistency::Sequential => checker::sequential(history, &options)?,
         Consistency::Sessions(rule) => check_visibility(history, &options, &[rule])?.0,
         Consistency::Eventual(promise) => check_convergence(history, &options, promise)?.analysis,
-        Consistency::Durable => {
-            Consistency::Durable
-                .require_fit("recorded", history.header().model.as_deref().unwrap_or_default())?;
-            checker::durable(history, &options)?
-        }
+        Consistency::Durable => checker::durable(history, &options)?,
         Consistency::Linearizable | Consistency::Transactions(_) | Consistency::Queue(_) => {
             // Prefer a counterexample on the key that the online checker reported.
             let reported = Conduct::of(history).violated.and_then(|violated| violated.key());
             checker::check_key_first(history, &options, reported.as_ref())?
         }
     };
-    if has_proof && matches!(analysis.verdict, checker::Verdict::Illegal(_)) {
+    if matches!(analysis.verdict, checker::Verdict::Illegal(_)) {
         let proof = checker::verify(
             &serde_json::to_string(&analysis)?,
             history,

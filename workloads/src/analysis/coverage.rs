@@ -8,13 +8,13 @@ use serde::Serialize;
 use super::events::{Entry, Isolation, Measurements, Note};
 use super::failovers::Ownership;
 use super::faults::{FaultLog, Interval};
-use super::lost_file::disk_losses;
 use super::numbers::{count, seconds};
 use super::operations::{has_result, mutates};
 use super::restarts::restarts;
 use super::situations::reached;
 use super::timeline::{Injection, injections};
 use super::{LOAD, Plan};
+use crate::analysis::disk_losses;
 use crate::system::is_elsewhere;
 use crate::verdict::situation::{Situation, Situations};
 use crate::verdict::{Doubt, DoubtKind};
@@ -72,7 +72,7 @@ pub(crate) struct Coverage {
     #[serde(skip)]
     is_single_node: bool,
     #[serde(skip)]
-    pub(super) measured: Option<Measurements>,
+    pub(crate) measured: Option<Measurements>,
 }
 
 /// The dependencies that no fault killed, paused or cut off.

@@ -9,6 +9,9 @@ use super::disk_loss::DiskLoss;
 use crate::cluster::ReplicaState;
 use crate::record::recorder::Recorder;
 
+/// The field of a kill's event that has the last file calls of each node that it killed.
+pub(crate) const LAST_CALLS: &str = "last_calls";
+
 /// A nemesis event, parsed.
 #[expect(clippy::large_enum_variant, reason = "entries are read one at a time")]
 pub(crate) enum Entry {
@@ -160,6 +163,8 @@ pub(crate) enum Note {
     Healed { not_ready: Vec<String> },
     /// A node was not ready after the final heal.
     Absent { node: String },
+    /// A node failed an audit while it was suspended, although no fault had paused it.
+    Suspended { node: String },
     /// The run is over.
     Over {
         unread: u64,
@@ -229,4 +234,15 @@ pub(crate) struct Measurements {
     /// Whether the run had a fault from which the system file promises no recovery.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) no_recovery_promised: bool,
+}
+
+/// Every `disk-loss` event of a history, with its time.
+pub(crate) fn disk_losses(history: &History) -> Vec<(Nanos, DiskLoss)> {
+    let events = history.nemesis_events().iter();
+    events
+        .filter_map(|event| match Entry::of(event) {
+            Entry::Note(Note::DiskLoss(loss)) => Some((event.time, loss)),
+            _ => None,
+        })
+        .collect()
 }

@@ -15,9 +15,9 @@ const BRIEF_NS: u64 = 1_000_000_000;
 /// How far from its recorded time an operator action may move a key.
 const ACTION_NS: u64 = 1_000_000_000;
 
-pub(super) struct Ownership<'a> {
+pub(crate) struct Ownership<'a> {
     /// Whether the system had several leaders before its first fault, or nodes that each wrote only their own keys.
-    pub(super) is_sharded: bool,
+    pub(crate) is_sharded: bool,
     standings: &'a [(Nanos, Standing)],
     /// Where keys have owners: when a node first wrote the key of another, the old owner and the new one. Keys
     /// that an operator action may have moved are left out.
@@ -25,7 +25,7 @@ pub(super) struct Ownership<'a> {
 }
 
 impl<'a> Ownership<'a> {
-    pub(super) fn of(history: &'a History, standings: &'a [(Nanos, Standing)], first_fault: Nanos) -> Self {
+    pub(crate) fn of(history: &'a History, standings: &'a [(Nanos, Standing)], first_fault: Nanos) -> Self {
         let is_calm = |it: &Operation<'_>| it.invoked_at() < first_fault;
         let writes = || (history.operations()).filter(|it| it.outcome() == Outcome::Ok && mutates(*it));
         let writers = BTreeSet::from_iter(writes().take_while(is_calm).filter_map(Operation::node));
@@ -55,7 +55,7 @@ impl<'a> Ownership<'a> {
     }
 
     /// How often another node than the last leader made a new claim to lead. A sharded system has no single leader.
-    pub(super) fn leader_changes(&self) -> usize {
+    pub(crate) fn leader_changes(&self) -> usize {
         let (mut reports, mut leaders) = (BTreeMap::new(), Vec::new());
         for (_, it) in self.standings.iter().filter(|(_, it)| it.role != Role::Silent) {
             if reports.insert(&it.node, it) != Some(it) && it.role == Role::Leader && !self.is_sharded {
@@ -67,7 +67,7 @@ impl<'a> Ownership<'a> {
     }
 
     /// How long it took until another node had the role or a key of a node that `fault` hit, if that was before `until`.
-    pub(super) fn failover_ms(&self, fault: &Injection, until: u64) -> Option<u64> {
+    pub(crate) fn failover_ms(&self, fault: &Injection, until: u64) -> Option<u64> {
         let from = fault.record.from_ns;
         let leaders = leaders(self.standings, Nanos(from));
         let is_hit = |node: &str| fault.nodes.contains(node);

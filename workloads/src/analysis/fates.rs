@@ -21,7 +21,7 @@ const CATCH_UP_NS: u64 = 5_000_000_000;
 const MANY_MISSES: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fate {
+pub(crate) enum Fate {
     /// It never appeared again, and the system went on without it.
     Lost,
     /// Some nodes have the write or a later one, and others still lack it after they have had time to catch up.
@@ -33,28 +33,28 @@ pub(super) enum Fate {
 }
 
 /// An acknowledged write that at least one read missed.
-pub(super) struct MissedWrite<'a> {
-    pub(super) write: Operation<'a>,
-    pub(super) fate: Fate,
+pub(crate) struct MissedWrite<'a> {
+    pub(crate) write: Operation<'a>,
+    pub(crate) fate: Fate,
     /// Whether any read returned it. Otherwise its fate is inferred, for example from reads of later writes.
-    pub(super) was_returned: bool,
+    pub(crate) was_returned: bool,
     /// The operations that missed it, by invocation.
-    pub(super) misses: Vec<Operation<'a>>,
+    pub(crate) misses: Vec<Operation<'a>>,
     /// The first miss at a node that was not isolated; if all were isolated, the first miss.
-    pub(super) first_miss: Operation<'a>,
+    pub(crate) first_miss: Operation<'a>,
     /// The miss that ended first, at any node.
-    pub(super) earliest_miss: Operation<'a>,
+    pub(crate) earliest_miss: Operation<'a>,
     /// The miss by which the write's fate was settled, so that no later fault is needed to explain that fate. For a
     /// lost or diverged write, this is the first miss at a node that was not isolated after which the write stayed
     /// missing. Otherwise it is `earliest_miss`.
-    pub(super) decisive_miss: Operation<'a>,
+    pub(crate) decisive_miss: Operation<'a>,
     /// Whether a later write replaced this one while it was missing. No read can then show that it is gone for good.
-    pub(super) is_overwritten: bool,
+    pub(crate) is_overwritten: bool,
     /// The last moment before `first_miss` at which the system may still have had the write.
-    pub(super) present_at: Nanos,
+    pub(crate) present_at: Nanos,
     /// Whether the write's fate is undecided but it looks lost: a partitioned node acknowledged it, or the leader or a
     /// majority missed it.
-    pub(super) is_suspect: bool,
+    pub(crate) is_suspect: bool,
     /// If a node missed the write after restarting, and the leader or a majority missed the write from then on: the
     /// time at which that node was stopped.
     missed_after_stop: Option<Nanos>,
@@ -64,7 +64,7 @@ pub(super) struct MissedWrite<'a> {
     lagging: Vec<bool>,
     /// The operations that prove the write's fate: the write itself, `earliest_miss` and `decisive_miss`, the older
     /// writes that those two reads returned, a read that returned this write and, if the write diverged, its last miss.
-    pub(super) witnesses: Vec<Operation<'a>>,
+    pub(crate) witnesses: Vec<Operation<'a>>,
 }
 
 /// Summarizes the writes that the final reads have missed so far, but that may still appear if the reads are repeated.
@@ -96,7 +96,7 @@ impl Backlog {
 
 /// Every missed write, in order of invocation. A system that does not promise `real_time` order may hide writes
 /// temporarily, so for such a system only the lost writes are returned.
-pub(super) fn missed_writes<'a>(
+pub(crate) fn missed_writes<'a>(
     history: &'a History,
     timeline: &Timeline<'_>,
     conduct: &Conduct,
@@ -104,7 +104,7 @@ pub(super) fn missed_writes<'a>(
 ) -> Vec<MissedWrite<'a>> {
     // A transaction counts once, with the worst fate of its writes.
     let mut by_id: BTreeMap<OpId, MissedWrite<'a>> = BTreeMap::new();
-    let load_end = super::liveness::final_reads_start(history, conduct);
+    let load_end = super::summary::final_reads_start(history, conduct);
     let keys = keys(history);
     for key in &keys {
         for place in key.missed() {
@@ -184,7 +184,7 @@ fn is_missed_only_by_cas(history: &History, missed: &[MissedWrite<'_>]) -> bool 
 
 /// The writes that only some nodes kept, if the `proof` misses one of them. Where stale reads are allowed, that tells a
 /// replica that breaks the model from one that may lag.
-pub(super) fn proved_divergence<'a>(
+pub(crate) fn proved_divergence<'a>(
     history: &'a History,
     timeline: &Timeline<'_>,
     conduct: &Conduct,

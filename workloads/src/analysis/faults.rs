@@ -40,7 +40,7 @@ pub(crate) struct FaultRecord {
 
 impl FaultRecord {
     /// Its family without the trigger: `damage` for `damage-at-rejoin`.
-    pub(super) fn plain_family(&self) -> &str {
+    pub(crate) fn plain_family(&self) -> &str {
         self.family
             .rsplit_once("-at-")
             .map_or(&self.family, |(plain, _)| plain)
@@ -50,22 +50,22 @@ impl FaultRecord {
 /// A fault from its injection to its healing.
 pub(crate) struct Interval {
     pub(crate) record: FaultRecord,
-    pub(super) effect: Effect,
+    pub(crate) effect: Effect,
     /// When the probes had checked its effect.
-    pub(super) confirmed: Nanos,
+    pub(crate) confirmed: Nanos,
     /// Whether it left nothing to heal, like a restart.
-    pub(super) instant: bool,
+    pub(crate) instant: bool,
     /// The fault and the reason, if it was not applied.
-    pub(super) skipped: Option<String>,
-    pub(super) action: Option<Action>,
+    pub(crate) skipped: Option<String>,
+    pub(crate) action: Option<Action>,
     /// The probes of the nodes whose graceful stop ended in SIGKILL.
     forced: Vec<String>,
 }
 
 /// An operator's action, and the nodes on which it succeeded.
-pub(super) struct Action {
+pub(crate) struct Action {
     name: String,
-    pub(super) nodes: Vec<String>,
+    pub(crate) nodes: Vec<String>,
 }
 
 /// The faults of a history, which may still be growing.
@@ -138,7 +138,7 @@ impl FaultLog {
     }
 
     /// Lines for a run's summary: the stops that needed SIGKILL, late faults, and the versions of `nodes` if any changed.
-    pub(super) fn stop_summary(&self, nodes: &[String]) -> Vec<String> {
+    pub(crate) fn stop_summary(&self, nodes: &[String]) -> Vec<String> {
         let forced: Vec<&String> = self.intervals.iter().flat_map(|fault| &fault.forced).collect();
         let mut lines = Vec::from_iter(
             forced
@@ -168,7 +168,7 @@ impl FaultLog {
     }
 
     /// Every fault so far, in the order in which they started.
-    pub(super) fn intervals(&self) -> &[Interval] {
+    pub(crate) fn intervals(&self) -> &[Interval] {
         &self.intervals
     }
 
@@ -179,7 +179,7 @@ impl FaultLog {
 }
 
 impl Interval {
-    pub(super) fn deletes_pods(&self) -> bool {
+    pub(crate) fn deletes_pods(&self) -> bool {
         self.action
             .as_ref()
             .is_some_and(|action| action.name == DELETE_POD)

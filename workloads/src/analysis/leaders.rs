@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use checker::history::Nanos;
 use serde::{Deserialize, Serialize};
 
-use super::incident::Incident;
-use crate::finding::IncidentKind;
-
 /// A node's second response in a row which says that it is the leader of some term.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct LeaderClaim {
@@ -19,14 +16,14 @@ pub(crate) struct LeaderClaim {
 /// Two nodes claimed to lead in the same term.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TwoLeaders {
-    term: u64,
+    pub(crate) term: u64,
     claims: [LeaderClaim; 2],
     /// Whether the system promises that this cannot happen under the run's faults.
     pub(crate) is_forbidden: bool,
 }
 
 impl TwoLeaders {
-    fn sentence(&self) -> String {
+    pub(crate) fn sentence(&self) -> String {
         let [first, second] = &self.claims;
         format!(
             "{} and {} both reported being the leader of term {}",
@@ -34,26 +31,13 @@ impl TwoLeaders {
         )
     }
 
-    fn facts(&self) -> [(Nanos, String); 2] {
+    pub(crate) fn facts(&self) -> [(Nanos, String); 2] {
         (self.claims.each_ref())
             .map(|it| (Nanos(it.at_ns), format!("{} responded: {}", it.node, it.response)))
     }
 
-    /// The finding, if it is one.
-    pub(super) fn incident(&self) -> Option<Incident> {
-        let headline = format!("Two leaders in term {}", self.term);
-        (self.is_forbidden).then(|| {
-            Incident::new(
-                IncidentKind::TwoLeaders,
-                headline,
-                self.sentence(),
-                self.facts().into(),
-            )
-        })
-    }
-
     /// A line for the run's summary, if it is no finding.
-    pub(super) fn note(&self) -> Option<String> {
+    pub(crate) fn note(&self) -> Option<String> {
         let responses = self.facts().map(|(_, fact)| fact).join("; ");
         let note = format!(
             "Note: {} ({responses}). That is a finding only with `exclusive_terms = true`, in a run that damages no files",
@@ -119,10 +103,7 @@ mod tests {
                 rivals.facts().map(|it| it.1),
                 ["n1 responded: status of n1", "n3 responded: status of n3"]
             );
-            assert_eq!(
-                [rivals.incident().is_some(), rivals.note().is_none()],
-                [is_exclusive; 2]
-            );
+            assert_eq!([rivals.is_forbidden, rivals.note().is_none()], [is_exclusive; 2]);
         }
     }
 }

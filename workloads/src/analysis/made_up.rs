@@ -13,14 +13,14 @@ fn merged(base: &Value, more: &Value) -> Value {
 }
 
 /// The two events of an operation. The completion has the fields of `end` too.
-pub(super) fn operation(from: u64, to: u64, fields: &Value, end: &Value) -> [(u64, Value); 2] {
+pub(crate) fn operation(from: u64, to: u64, fields: &Value, end: &Value) -> [(u64, Value); 2] {
     [
         (from, merged(fields, &json!({"type": "invoke"}))),
         (to, merged(fields, end)),
     ]
 }
 
-pub(super) fn nemesis(at: u64, value: &Value) -> (u64, Value) {
+pub(crate) fn nemesis(at: u64, value: &Value) -> (u64, Value) {
     (
         at,
         json!({"process": "nemesis", "type": "info", "f": "x", "value": value}),
@@ -28,7 +28,7 @@ pub(super) fn nemesis(at: u64, value: &Value) -> (u64, Value) {
 }
 
 /// A history of the nodes n1 and n2, whose header has the fields of `header` too.
-pub(super) fn history(header: &Value, mut events: Vec<(u64, Value)>) -> History {
+pub(crate) fn history(header: &Value, mut events: Vec<(u64, Value)>) -> History {
     events.sort_by_key(|(second, _)| *second);
     let header = merged(
         &json!({"ordeal": 1, "model": "kv", "nodes": ["n1", "n2"]}),
@@ -44,27 +44,25 @@ pub(super) fn history(header: &Value, mut events: Vec<(u64, Value)>) -> History 
     History::open(file.path(), &Default::default()).expect("a history")
 }
 
-pub(super) const MS: i64 = 1_000_000;
+pub(crate) const MS: i64 = 1_000_000;
 
 /// A history builder. Times are in milliseconds, and each operation takes one.
 #[derive(Clone)]
-pub(super) struct Run {
-    pub(super) header: Value,
-    pub(super) events: Vec<(i64, Value)>,
-    pub(super) errors: Vec<String>,
+pub(crate) struct Run {
+    pub(crate) header: Value,
+    pub(crate) events: Vec<(i64, Value)>,
 }
 
 impl Run {
-    pub(super) fn new(model: &str, nodes: usize) -> Self {
+    pub(crate) fn new(model: &str, nodes: usize) -> Self {
         let nodes: Vec<String> = (1..=nodes).map(|number| format!("n{number}")).collect();
         Self {
             header: json!({"ordeal": 1, "model": model, "nodes": nodes, "total-amount": 60, "untouched-balance": 20}),
             events: Vec::new(),
-            errors: Vec::new(),
         }
     }
 
-    pub(super) fn operation(
+    pub(crate) fn operation(
         &mut self,
         at: i64,
         node: &str,
@@ -83,23 +81,23 @@ impl Run {
         self
     }
 
-    pub(super) fn write(&mut self, at: i64, node: &str, f: &str, key: &str, value: Value) -> &mut Self {
+    pub(crate) fn write(&mut self, at: i64, node: &str, f: &str, key: &str, value: Value) -> &mut Self {
         self.operation(at, node, (f, key), value.clone(), ("ok", value))
     }
 
-    pub(super) fn set(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
+    pub(crate) fn set(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
         self.write(at, node, "set", key, value.into())
     }
 
-    pub(super) fn append(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
+    pub(crate) fn append(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
         self.write(at, node, "append", key, format!("{value},").into())
     }
 
-    pub(super) fn get(&mut self, at: i64, node: &str, key: &str, value: impl Into<Value>) -> &mut Self {
+    pub(crate) fn get(&mut self, at: i64, node: &str, key: &str, value: impl Into<Value>) -> &mut Self {
         self.operation(at, node, ("get", key), Value::Null, ("ok", value.into()))
     }
 
-    pub(super) fn note(&mut self, at: i64, value: Value) -> &mut Self {
+    pub(crate) fn note(&mut self, at: i64, value: Value) -> &mut Self {
         self.events.push((
             at,
             json!({"process": "nemesis", "type": "info", "f": "x", "value": value}),
@@ -107,14 +105,14 @@ impl Run {
         self
     }
 
-    pub(super) fn fault(&mut self, (from, to): (i64, i64), fault: Value, effect: Value) -> &mut Self {
+    pub(crate) fn fault(&mut self, (from, to): (i64, i64), fault: Value, effect: Value) -> &mut Self {
         let id = self.events.len();
         self.note(from, json!({"event": "applied", "id": id, "fault": fault, "description": "", "effect": effect, "seen": [], "bit": true, "over": false}));
         self.note(to, json!({"event": "undone", "id": id, "fault": fault, "description": "", "seen": [], "healed": true}))
     }
 
     /// `kind` is `kill`, `pause` or `power-failure`.
-    pub(super) fn stop(&mut self, kind: &str, nodes: &[&str], span: (i64, i64)) -> &mut Self {
+    pub(crate) fn stop(&mut self, kind: &str, nodes: &[&str], span: (i64, i64)) -> &mut Self {
         let (mut fault, mut change) = (json!({"fault": kind, "target": "all"}), json!({"process": kind}));
         if kind == "power-failure" {
             (fault["torn"], change["torn"]) = (false.into(), false.into());
@@ -127,7 +125,7 @@ impl Run {
     }
 
     /// Each file is a path, a kind of loss, and the times of its first and last change.
-    pub(super) fn lose(&mut self, at: i64, node: &str, files: &[(&str, &str, i64, i64)]) -> &mut Self {
+    pub(crate) fn lose(&mut self, at: i64, node: &str, files: &[(&str, &str, i64, i64)]) -> &mut Self {
         let file = |(path, lost, from, to): &(&str, &str, i64, i64)| json!({"path": path, "lost": lost, "bytes": 36, "earlier_path": "tmp", "from_ns": from * MS, "to_ns": to * MS});
         let files: Vec<Value> = files.iter().map(file).collect();
         self.note(
@@ -136,25 +134,25 @@ impl Run {
         )
     }
 
-    pub(super) fn role(&mut self, at: i64, node: &str, role: &str, term: u64) -> &mut Self {
+    pub(crate) fn role(&mut self, at: i64, node: &str, role: &str, term: u64) -> &mut Self {
         self.note(
             at,
             json!({"event": "standing", "node": node, "role": role, "term": term}),
         )
     }
 
-    pub(super) fn load_over(&mut self, at: i64) -> &mut Self {
+    pub(crate) fn load_over(&mut self, at: i64) -> &mut Self {
         self.note(at, json!({"event": "load-over", "cut_short": null}))
     }
 
-    pub(super) fn crash(&mut self, at: i64, node: &str) -> &mut Self {
+    pub(crate) fn crash(&mut self, at: i64, node: &str) -> &mut Self {
         self.note(
             at,
             json!({"event": "crashed", "node": node, "status": {"exited": 1}}),
         )
     }
 
-    pub(super) fn history(&mut self) -> History {
+    pub(crate) fn history(&mut self) -> History {
         self.events.sort_by_key(|(at, _)| *at);
         let mut text = format!("{}\n", self.header);
         for (index, (at, event)) in self.events.iter_mut().enumerate() {

@@ -41,7 +41,7 @@ impl RunMetadata {
     }
 
     /// Reads the metadata from a header. If that fails, returns the defaults and the reason.
-    pub(super) fn of(header: &Header) -> (Self, Option<String>) {
+    pub(crate) fn of(header: &Header) -> (Self, Option<String>) {
         let json = serde_json::Value::Object(header.other.clone());
         match serde_json::from_value(json) {
             Ok(metadata) => (metadata, None),

@@ -11,8 +11,8 @@ use checker::transactions::ConsistencyModel::SnapshotIsolation;
 
 use super::balances::read_without_transfers;
 use super::consistency::Consistency;
-use super::liveness::final_reads_start;
 use super::summary::Conduct;
+use super::summary::final_reads_start;
 use super::versions::{Key, Read, keys};
 
 /// Why the run is inconclusive, if acknowledged commits are missing. All final reads must have succeeded.

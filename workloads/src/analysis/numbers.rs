@@ -1,4 +1,4 @@
-//! Number formats shared by the analysis and the reports.
+//! Formats of numbers and texts, shared by the analysis and the reports.
 
 /// Formats a count with thousands separators: `12 345`.
 pub(crate) fn count(number: u64) -> String {
@@ -34,8 +34,16 @@ pub(crate) fn percent(part: u64, whole: u64) -> String {
 }
 
 /// Milliseconds as `12.3 s`.
-pub(super) fn seconds(millis: u64) -> String {
+pub(crate) fn seconds(millis: u64) -> String {
     format!("{:.1} s", millis as f64 / 1e3)
+}
+
+/// At most `most` characters, with an ellipsis for what was cut.
+pub(crate) fn shortened(text: &str, most: usize) -> String {
+    match text.char_indices().nth(most) {
+        None => text.to_owned(),
+        Some(_) => text.chars().take(most.saturating_sub(1)).chain(['…']).collect(),
+    }
 }
 
 #[cfg(test)]

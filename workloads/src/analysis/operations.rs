@@ -17,18 +17,18 @@ pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
 }
 
 /// Like [`is_mutation`], for a recorded operation, which may be one of a user's own workload.
-pub(super) fn mutates(operation: Operation<'_>) -> bool {
+pub(crate) fn mutates(operation: Operation<'_>) -> bool {
     let marked = operation.said(IS_WRITE).and_then(serde_json::Value::as_bool);
     marked.unwrap_or_else(|| is_mutation(operation.f(), &operation.input()))
 }
 
 /// Whether an operation succeeded, or found another value than it expected.
-pub(super) fn has_result(operation: Operation<'_>) -> bool {
+pub(crate) fn has_result(operation: Operation<'_>) -> bool {
     operation.outcome() == Outcome::Ok || operation.error() == Some("mismatch")
 }
 
 /// The distinct keys of an operation. Operations without a key share one.
-pub(super) fn keys(operation: Operation<'_>) -> Vec<Value> {
+pub(crate) fn keys(operation: Operation<'_>) -> Vec<Value> {
     if operation.f() == "txn"
         && let Value::List(steps) = operation.input()
     {
@@ -41,7 +41,7 @@ pub(super) fn keys(operation: Operation<'_>) -> Vec<Value> {
 }
 
 /// An operation in a few words: `the set 5 of key k via n1 at 0.020 s`.
-pub(super) fn describe(operation: Operation<'_>) -> String {
+pub(crate) fn describe(operation: Operation<'_>) -> String {
     const LONGEST_INPUT: usize = 40;
     let mut text = format!("the {}", operation.f());
     let input = operation.input();

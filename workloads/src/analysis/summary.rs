@@ -70,6 +70,12 @@ pub(crate) struct Conduct {
     /// Those of them that logged no failure. With exit code 0, that is how a node obeys a signal.
     #[serde(skip)]
     pub quiet_exits: BTreeSet<String>,
+    /// Those that logged a signal to stop as their last words.
+    #[serde(skip)]
+    pub signalled: BTreeSet<String>,
+    /// The nodes that a signal from outside had suspended.
+    #[serde(skip)]
+    pub suspended: BTreeSet<String>,
     /// The nodes that Ordeal's own tracer has killed. They are not among the `crashes`.
     #[serde(skip)]
     pub trapped: BTreeSet<String>,
@@ -138,6 +144,7 @@ impl Conduct {
             .iter()
             .any(|(name, code)| how.contains(name) || *how == format!("exit code {code}"))
             || how == "exit code 0" && self.quiet_exits.contains(node)
+            || how.starts_with("exit code") && self.signalled.contains(node)
     }
 }
 
@@ -196,6 +203,12 @@ impl Reader {
         let (at, entry) = (event.time, Entry::of(event));
         if let Entry::Record(Record::Crashed { node, .. }) = &entry {
             let death = serde_json::from_value::<Death>(event.value.to_json()["death"].take());
+            (self.conduct.signalled).extend(
+                death
+                    .as_ref()
+                    .is_ok_and(Death::names_a_stop_signal)
+                    .then(|| node.to_string()),
+            );
             (self.conduct.quiet_exits)
                 .extend((!death.is_ok_and(|it| it.is_failure())).then(|| node.to_string()));
         }
@@ -293,6 +306,7 @@ impl Reader {
                 self.conduct.load_end_ns = at.0;
                 self.load_over = true;
             }
+            Note::Suspended { node } => drop(self.conduct.suspended.insert(node)),
             Note::Violated(violated) => self.conduct.violated = Some(violated),
             Note::CutShort { by } => self.conduct.cut_short = Some(by),
             Note::Healed { not_ready } => self.conduct.not_ready = not_ready,
@@ -426,6 +440,12 @@ impl Reader {
         }
         self.conduct
     }
+}
+
+/// When the final reads began. The last audit comes between the load and them.
+pub(crate) fn final_reads_start(history: &History, conduct: &Conduct) -> Nanos {
+    let audit = history.nemesis_events().iter().rfind(|it| &*it.f == "audit");
+    Nanos(conduct.load_end_ns).max(audit.map_or(Nanos(0), |it| it.time))
 }
 
 #[cfg(test)]

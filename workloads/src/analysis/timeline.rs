@@ -41,7 +41,7 @@ pub(crate) struct Injection {
     pub(crate) harm: Harm,
     /// The nodes that it hit. For a partition, these are the nodes cut off from a majority.
     pub(crate) nodes: BTreeSet<String>,
-    pub(super) deletes_pods: bool,
+    pub(crate) deletes_pods: bool,
     /// When it was confirmed; `None` for an intermittent fault.
     steady_from: Option<Nanos>,
 }
@@ -52,12 +52,12 @@ impl Injection {
     }
 
     /// Whether it stops, pauses or cuts off some node.
-    pub(super) fn removes_nodes(&self) -> bool {
+    pub(crate) fn removes_nodes(&self) -> bool {
         !self.nodes.is_empty() && (self.stops_nodes() || matches!(self.harm, Harm::Isolation | Harm::Damage))
     }
 
     /// Whether it ends the process of `node`, which starts again when the fault is over.
-    pub(super) fn restarts(&self, node: &str) -> bool {
+    pub(crate) fn restarts(&self, node: &str) -> bool {
         self.nodes.contains(node) && (self.stops_nodes() || matches!(&*self.record.kind, "wipe" | "damage"))
     }
 
@@ -150,7 +150,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// The last fault that stopped a node before `until`.
-    pub(super) fn last_stop(&self, node: &str, until: Nanos) -> Option<&Injection> {
+    pub(crate) fn last_stop(&self, node: &str, until: Nanos) -> Option<&Injection> {
         (self.faults.iter())
             .rfind(|it| it.stops_nodes() && it.nodes.contains(node) && it.record.from_ns <= until.0)
     }
@@ -161,7 +161,7 @@ impl<'a> Timeline<'a> {
 }
 
 /// The faults of `log` that took effect.
-pub(super) fn injections(history: &History, log: &FaultLog) -> Vec<Injection> {
+pub(crate) fn injections(history: &History, log: &FaultLog) -> Vec<Injection> {
     let names = &history.header().nodes;
     let nodes: Vec<NodeId> = names.iter().filter_map(|name| name.parse().ok()).collect();
     let effective = log.intervals().iter().filter(|fault| fault.record.bit);

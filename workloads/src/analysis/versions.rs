@@ -10,8 +10,8 @@ use checker::history::{History, Nanos, Operation, Outcome, Value};
 const NEVER: Nanos = Nanos(u64::MAX);
 
 /// A write that was acknowledged, or whose outcome is unknown.
-pub(super) struct Write<'a> {
-    pub(super) operation: Operation<'a>,
+pub(crate) struct Write<'a> {
+    pub(crate) operation: Operation<'a>,
     value: Value,
     adds: bool,
     /// When it had certainly taken effect.
@@ -19,7 +19,7 @@ pub(super) struct Write<'a> {
 }
 
 impl Write<'_> {
-    pub(super) fn acknowledged_at(&self) -> Option<Nanos> {
+    pub(crate) fn acknowledged_at(&self) -> Option<Nanos> {
         let operation = self.operation;
         operation
             .completed_at()
@@ -28,13 +28,13 @@ impl Write<'_> {
 }
 
 /// A response that shows the state of a key.
-pub(super) struct Read<'a> {
-    pub(super) operation: Operation<'a>,
+pub(crate) struct Read<'a> {
+    pub(crate) operation: Operation<'a>,
     value: Value,
     /// Whether the operation went on to replace that state, as a successful cas does.
     replaces: bool,
     /// The writes that it returned, as indexes into [`Key::writes`].
-    pub(super) sources: HashSet<usize>,
+    pub(crate) sources: HashSet<usize>,
     /// How recent the returned state is. For a register, the time by which the value had certainly been written. For a
     /// collection, the time at which the write of its newest element was invoked.
     as_of: Nanos,
@@ -45,15 +45,15 @@ pub(super) struct Read<'a> {
 
 /// The operations on one key, by invocation.
 #[derive(Default)]
-pub(super) struct Key<'a> {
-    pub(super) writes: Vec<Write<'a>>,
-    pub(super) reads: Vec<Read<'a>>,
-    pub(super) is_collection: bool,
+pub(crate) struct Key<'a> {
+    pub(crate) writes: Vec<Write<'a>>,
+    pub(crate) reads: Vec<Read<'a>>,
+    pub(crate) is_collection: bool,
 }
 
 impl Key<'_> {
     /// The indexes of the acknowledged writes that some read misses.
-    pub(super) fn missed(&self) -> BTreeSet<usize> {
+    pub(crate) fn missed(&self) -> BTreeSet<usize> {
         let mut missed = BTreeSet::new();
         for read in &self.reads {
             let invoked_before = |at: Nanos| {
@@ -71,7 +71,7 @@ impl Key<'_> {
         missed
     }
 
-    pub(super) fn misses(&self, read: &Read<'_>, place: usize) -> bool {
+    pub(crate) fn misses(&self, read: &Read<'_>, place: usize) -> bool {
         self.writes[place]
             .acknowledged_at()
             .is_some_and(|at| at < read.horizon)
@@ -79,21 +79,21 @@ impl Key<'_> {
     }
 
     /// Whether `read` returns a state from before the write at `place`.
-    pub(super) fn lacks(&self, read: &Read<'_>, place: usize) -> bool {
+    pub(crate) fn lacks(&self, read: &Read<'_>, place: usize) -> bool {
         !read.sources.contains(&place)
             && (self.is_collection || read.as_of <= self.writes[place].operation.invoked_at())
     }
 
     /// Whether `read` shows the write at `place`. For a register, returning a later write also counts, if that write
     /// had taken effect before `cutoff`.
-    pub(super) fn shows(&self, read: &Read<'_>, place: usize, cutoff: Nanos) -> bool {
+    pub(crate) fn shows(&self, read: &Read<'_>, place: usize, cutoff: Nanos) -> bool {
         let is_successor = |source: &usize| *source > place && self.writes[*source].effective_by < cutoff;
         read.sources.contains(&place)
             || !self.is_collection && !self.misses(read, place) && read.sources.iter().any(is_successor)
     }
 
     /// Whether a read that misses a write also proves that a later write was applied to a state without it.
-    pub(super) fn builds_over(&self, read: &Read<'_>, place: usize) -> bool {
+    pub(crate) fn builds_over(&self, read: &Read<'_>, place: usize) -> bool {
         read.replaces || self.is_collection && self.writes[place].effective_by < read.as_of
     }
 
@@ -155,7 +155,7 @@ impl Key<'_> {
 }
 
 /// The keys of a history whose workload has registers, collections or queues.
-pub(super) fn keys(history: &History) -> Vec<Key<'_>> {
+pub(crate) fn keys(history: &History) -> Vec<Key<'_>> {
     let model = history.header().model.as_deref().unwrap_or_default();
     let mut keys = Keys::default();
     let mut dequeues: BTreeMap<Value, Vec<Operation<'_>>> = BTreeMap::new();

@@ -175,7 +175,7 @@ mod tests {
     fn findings_are_grouped_by_cause_and_known_bugs_come_last() {
         let known = ["crash: bad log=reported", "duplicate=old"].map(|it| it.parse().expect(it));
         let finding = |signature: &str, fault: &str| {
-            let mut finding = Finding::from(signature.parse::<Signature>().expect(signature));
+            let mut finding = Finding::new(signature.parse::<Signature>().expect(signature));
             let around = &mut finding.circumstances;
             (around.faults, around.nearest_faults) = ([fault.to_owned()].into(), [fault.to_owned()].into());
             around.lost_files = vec!["wal".to_owned()];
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn another_symptom_joins_a_bug_only_after_experiments_and_with_its_fault() {
         let finding = |signature: &str, fault: &str| {
-            let mut finding = Finding::from(signature.parse::<Signature>().expect(signature));
+            let mut finding = Finding::new(signature.parse::<Signature>().expect(signature));
             let around = &mut finding.circumstances;
             (around.faults, around.nearest_faults) = ([fault.to_owned()].into(), [fault.to_owned()].into());
             (PathBuf::from(format!("{signature} {fault}")), vec![finding])

@@ -38,7 +38,10 @@ pub(super) fn fitting_workload(
         _ if !given.is_default() => given,
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),
         // The default workload overwrites its values, so it cannot show that every write has survived.
-        _ if consistency == Consistency::Durable => named("set"),
+        _ if consistency == Consistency::Durable => match unsupported_by(named("set"), system) {
+            None => named("set"),
+            Some(_) => AnyWorkload::BuiltIn(&WRITE_ONCE),
+        },
         _ if matches!(consistency, Consistency::Sessions(_) | Consistency::Eventual(_))
             && system.operation.contains_key("get") =>
         {

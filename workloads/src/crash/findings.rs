@@ -15,6 +15,7 @@ use super::stacks::Stacks;
 use super::timeline::Timeline;
 use super::workload::{Symptom, Violation};
 use crate::finding::{Finding, KnownBug, Signature, fault_kind, file_pattern};
+use crate::judge::of_crash_state;
 
 /// The most calls before a crash that are compared with those of a second recording.
 const COMPARED_CALLS: usize = 50;
@@ -168,7 +169,7 @@ impl FailureGroup {
             self.signature.what.clone_from(&own.what);
         }
         own.file = path(&self.cause).map(str::to_owned);
-        let mut finding = Finding::from(own.clone());
+        let mut finding = of_crash_state(own.clone(), None);
         finding
             .messages
             .extend(violation.check.iter().map(|check| check.line.clone()));
@@ -195,10 +196,10 @@ impl FailureGroup {
     }
 
     pub(super) fn finding(&self) -> Finding {
-        Finding {
-            known: self.known.first().map(|bug| bug.reason.clone()),
-            ..self.signature.clone().into()
-        }
+        of_crash_state(
+            self.signature.clone(),
+            self.known.first().map(|bug| bug.reason.clone()),
+        )
     }
 
     /// Whether `other` is the same fault in the code. It may concern another file, which the check may name.

@@ -18,6 +18,7 @@ use super::rounds::COUNTLESS;
 use super::subject::Subject;
 use super::workload::Symptom;
 use crate::finding::{Finding, Signature, unseen};
+use crate::judge::of_crash_state;
 use crate::report::count;
 use crate::system::Durability;
 use crate::verdict::situation::{Situation, Situations};
@@ -136,20 +137,16 @@ pub(super) fn folder_of(dir: &Path, place: usize) -> PathBuf {
 /// The findings in an exploration's folder, in order. A folder from before signatures has none.
 pub(crate) fn findings(folder: &Path) -> Vec<Finding> {
     let finding = |it: FindingResult| {
-        Some(Finding {
-            evidence: vec![
-                if it.reaction.is_some() {
-                    "The same load passes without the disk error."
-                } else if it.kill_is_enough {
-                    "A kill is enough."
-                } else {
-                    ONE_LOAD
-                }
-                .to_owned(),
-            ],
-            known: it.known,
-            ..it.signature?.into()
-        })
+        let evidence = if it.reaction.is_some() {
+            "The same load passes without the disk error."
+        } else if it.kill_is_enough {
+            "A kill is enough."
+        } else {
+            ONE_LOAD
+        };
+        let mut finding = of_crash_state(it.signature?, it.known);
+        finding.evidence.push(evidence.to_owned());
+        Some(finding)
     };
     let summary = Summary::read(folder).ok().flatten().unwrap_or_default();
     summary.findings.into_iter().filter_map(finding).collect()
@@ -181,11 +178,12 @@ impl Summary {
     /// Converts the summary to an assessment. A summary written by an older version may have no signatures, and may not
     /// classify the reason for an inconclusive result. Generic values are substituted for those.
     pub(crate) fn assessment(&self) -> Assessment {
-        let findings = self.findings.iter().map(|it| Finding {
-            known: it.known.clone(),
-            ..(it.signature.clone())
-                .unwrap_or_else(|| Signature::new("violation"))
-                .into()
+        let findings = self.findings.iter().map(|it| {
+            let signature = it
+                .signature
+                .clone()
+                .unwrap_or_else(|| Signature::new("violation"));
+            of_crash_state(signature, it.known.clone())
         });
         let unknown = (self.verdict == Verdict::Unknown).then_some(&self.headline);
         let legacy = self
@@ -230,11 +228,14 @@ impl Summary {
         for bug in known {
             let accepted = explored.findings.iter().find(|group| group.known.contains(bug));
             let seen = accepted.map(|group| {
-                Finding::from(Signature {
-                    what: group.signature.what.clone(),
-                    needs: group.signature.needs.clone(),
-                    ..bug.signature.clone()
-                })
+                of_crash_state(
+                    Signature {
+                        what: group.signature.what.clone(),
+                        needs: group.signature.needs.clone(),
+                        ..bug.signature.clone()
+                    },
+                    None,
+                )
             });
             notes.extend(unseen(std::slice::from_ref(bug), seen.as_slice()));
         }

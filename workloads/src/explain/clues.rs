@@ -4,38 +4,14 @@ use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
-use super::faults::FaultRecord;
-use super::operations::{describe, mutates};
-use super::summary::Conduct;
-use super::timeline::{Harm, Timeline};
-use super::versions::keys;
+use crate::analysis::events::LAST_CALLS;
+use crate::analysis::faults::FaultRecord;
+use crate::analysis::operations::{describe, mutates};
+use crate::analysis::summary::Conduct;
+use crate::analysis::timeline::{Harm, Timeline};
 
 /// How long a node may take to apply a write after its client has hung up, in nanoseconds.
 const LATE_EFFECT_NS: u64 = 500_000_000;
-
-/// Describes a write that was never acknowledged, that a node returned, and that a read of the `proof` then found gone
-/// from that node for good. The read must miss no acknowledged write, or else it may simply be stale.
-pub(super) fn rollback(history: &History, proof: &[Operation<'_>]) -> Option<String> {
-    keys(history).iter().find_map(|key| {
-        let reads = (key.reads.iter()).filter(|read| proof.iter().any(|it| it.id() == read.operation.id()));
-        let returned = BTreeSet::from_iter(reads.clone().flat_map(|read| &read.sources).copied());
-        let mut current = reads.filter(|read| !(0..key.writes.len()).any(|place| key.misses(read, place)));
-        current.find_map(|later| {
-            returned.iter().find_map(|&place| {
-                let write = key.writes[place].operation;
-                if write.outcome() != Outcome::Info || !key.lacks(later, place) {
-                    return None;
-                }
-                let seen = key.reads.iter().rfind(|it| it.sources.contains(&place))?.operation;
-                let is_gone = seen.completed_at() < Some(later.operation.invoked_at());
-                (is_gone && seen.node() == later.operation.node()).then(|| {
-                    let [write, seen, later] = [write, seen, later.operation].map(describe);
-                    format!("{write} was never acknowledged; {seen} returned it, but neither {later} nor any later read did")
-                })
-            })
-        })
-    })
-}
 
 /// Describes a write that `hang-up` may have cut short, if the last operation of the `proof` saw the beginning of its
 /// value. That beginning can equal the value of another write by chance, and the checker then blames the other write.
@@ -117,7 +93,7 @@ pub(super) fn restarts(
             .filter(|it| it.invoked_at() >= at)
             .min_by_key(|it| it.invoked_at());
         let is_over = stop.to_ns.is_some_and(|end| Some(Nanos(end)) <= until);
-        Some(match next {
+        let restart = match next {
             Some(&next) if is_first_of_its_kind(history, next, stop.to_ns.map_or(at, Nanos)) => {
                 let kind = if mutates(next) { "write" } else { "read" };
                 format!(
@@ -132,9 +108,24 @@ pub(super) fn restarts(
                 )
             }
             _ => format!("{node} last restarted after its {name} at {at}"),
-        })
+        };
+        Some(restart + &last_calls(history, node, at).unwrap_or_default())
     };
     history.header().nodes.iter().filter_map(of_node).collect()
+}
+
+/// A clause with the last file calls of `node` before the fault that began at `at` killed it.
+fn last_calls(history: &History, node: &str, at: Nanos) -> Option<String> {
+    let mut events =
+        (history.nemesis_events().iter().filter(|it| it.time >= at)).map(|it| it.value.to_json());
+    let kill = events.find(|it| it["effect"]["processes"].get(node).is_some())?;
+    let calls = Vec::from_iter(
+        kill[LAST_CALLS][node]
+            .as_array()?
+            .iter()
+            .filter_map(|it| it.as_str()),
+    );
+    (!calls.is_empty()).then(|| format!("; its last file calls before that were {}", calls.join(", then ")))
 }
 
 /// Whether `operation` was the first successful operation of its kind (read or write) that was invoked at its node from

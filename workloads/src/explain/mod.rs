@@ -1,40 +1,30 @@
-//! The diagnosis of an invalid run, from all of its operations, faults and lost files.
+//! States facts about an invalid run: the fate of each write, the restarts and faults around it, and what experiments
+//! have shown. It only reads the judge's result, so it changes neither an exit code nor a match with a known bug.
 //!
-//! `symptom.rs` finds what broke, and `scope.rs` finds the nodes and faults involved. `causes.rs` determines the cause
-//! from the run or from experiments. If neither establishes a cause, it is reported as `cannot-tell`.
+//! One run's timing establishes no cause. `causes.rs` derives one from the experiments of `reduce`.
 
+mod cause;
 mod causes;
-mod scope;
-mod symptom;
+mod clues;
+pub(crate) mod life;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 
-use checker::history::{History, Nanos, OpId, Operation, Outcome};
-use checker::transactions::AnomalyKind;
-use checker::{Anomaly, Counterexample, Verdict};
+use checker::history::{Nanos, OpId, Operation, Outcome};
 use serde::Serialize;
 
-use self::causes::{Candidate, Evidence, Interpreter, cuts_power};
-use self::symptom::Symptom;
-use super::balances::{Discrepancy, WrongBalance, wrong_balance};
-use super::cause::CauseKind;
-use super::clues;
-use super::consistency::Consistency;
-use super::fates::{Fate, MissedWrite, missed_writes, proved_divergence};
-use super::faults::FaultRecord;
-use super::life::Life;
-use super::lost_file::DecisiveFile;
-use super::numbers::count;
-use super::operations::{describe, mutates};
-use super::summary::Conduct;
-use super::timeline::Timeline;
-use crate::finding::{EARLIER_ERROR, IncidentKind, Signature, fault_kind, file_pattern};
-use crate::record::results::{AnomalyRecord, Cause};
+use self::cause::CauseKind;
+use self::causes::{Candidate, DecisiveFile};
+use self::life::Life;
+use crate::analysis::balances::{Discrepancy, WrongBalance};
+use crate::analysis::fates::{Fate, MissedWrite};
+use crate::analysis::operations::{describe, mutates};
+use crate::analysis::{Cause, FaultRecord, count};
+use crate::finding::fault_kind;
+use crate::judge::failure::{Failure, Observations, Symptom, is_acknowledged_write};
 
-/// The field of a history's header that lists the roles with `operator = true`.
-pub(crate) const OPERATORS: &str = "operators";
 /// How long before the first wrong read an indeterminate write counts as related to it, in nanoseconds.
 const NEAR_NS: u64 = 5_000_000_000;
 
@@ -45,19 +35,8 @@ pub(crate) struct Diagnosis {
     /// The violation's name and the cause in words, for `cause` in `results.json`.
     #[serde(skip)]
     pub(crate) summary: Cause,
-    /// Its symptom as a part of a signature.
-    #[serde(skip)]
-    pub(crate) signature: Signature,
-    /// Other anomaly names under which this finding matches known bugs. Set for a stale read that may really be another
-    /// anomaly, for example because no later read shows whether the missed write survived.
-    #[serde(skip)]
-    pub(crate) may_be: BTreeSet<String>,
-    /// The established cause, if there is one. Otherwise, the causes that experiments could establish.
+    /// The established cause, if there is one.
     candidates: Vec<Candidate>,
-    #[serde(skip)]
-    interpreter: Interpreter,
-    #[serde(skip)]
-    symptom: Symptom,
     /// A headline from the whole run, if that is more informative than the counterexample.
     #[serde(skip)]
     pub(crate) headline: Option<String>,
@@ -82,7 +61,7 @@ pub(crate) struct Diagnosis {
     /// and the last fault of each kind that is known to be needed to reproduce the failure.
     #[serde(skip)]
     pub(crate) lasting_faults: Vec<FaultRecord>,
-    /// The last restart of each node of the proof.
+    /// The last restart of each node of the proof, and its file calls just before.
     #[serde(skip)]
     pub(crate) restarts: Vec<String>,
     pub(crate) fault: Option<BlamedFault>,
@@ -151,108 +130,7 @@ struct WrongRead {
     indeterminate: Vec<u64>,
 }
 
-/// Diagnoses a run; `None` unless it is invalid. `errors` are the error lines that the nodes logged after their last restart.
-/// A workload without a model has no `verdict` of the checker.
-pub(crate) fn diagnose(
-    history: &History,
-    verdict: Option<&Verdict>,
-    conduct: &Conduct,
-    findings: &[AnomalyRecord],
-    errors: &[String],
-) -> Option<Diagnosis> {
-    let counterexample = match verdict {
-        Some(Verdict::Illegal(found)) => Some(&**found),
-        _ if findings.is_empty() => return None,
-        _ => None,
-    };
-    let timeline = Timeline::of(history, conduct);
-    let real_time = Consistency::of(history.header()).is_ok_and(|promised| match promised {
-        Consistency::Transactions(model) => model.forbids(AnomalyKind::StaleRead),
-        promised => promised == Consistency::Linearizable,
-    });
-    let proof = counterexample.iter().flat_map(|found| &found.operations);
-    let proof = proof.filter(|operation| !operation.weakened && (operation.id.0 as usize) < history.len());
-    let proof: Vec<Operation<'_>> = proof.map(|operation| history.operation(operation.id)).collect();
-    let mut run = Observations {
-        history,
-        conduct,
-        counterexample,
-        findings,
-        errors: (findings.iter().map(|it| &it.sentence).chain(errors))
-            .filter_map(|it| Some(it.split(EARLIER_ERROR).next()?.to_owned()))
-            .collect(),
-        missed: Vec::new(),
-        rollback: None,
-        balance: wrong_balance(history, &proof),
-        proof,
-        timeline: &timeline,
-    };
-    // Skip the search for missed writes if the checker accepted the history: it would find none. An eventually
-    // consistent register may drop a write in favour of an earlier one.
-    if matches!(verdict, Some(Verdict::Illegal(_) | Verdict::Unknown(_)))
-        && !run.is_workload("lease")
-        && run.is_about_values()
-        && (run.is_workload("set") || !Consistency::is_eventual(history.header()))
-    {
-        run.missed = missed_writes(history, &timeline, conduct, real_time);
-        if !real_time && run.missed.is_empty() {
-            run.missed = proved_divergence(history, &timeline, conduct, &run.proof);
-        }
-        // A system that hides writes may also have hidden this one.
-        if real_time && run.with_fate(Fate::Hidden).next().is_none() {
-            run.rollback = clues::rollback(history, &run.proof);
-        }
-    }
-    Some(run.diagnosis(real_time))
-}
-
-/// The checker's name for an anomaly.
-pub(crate) fn anomaly_name(anomaly: Anomaly) -> String {
-    let name = serde_json::to_value(anomaly).ok();
-    name.as_ref()
-        .and_then(|name| name.as_str())
-        .unwrap_or("no-order")
-        .to_owned()
-}
-
-/// Everything that a diagnosis rests on.
-struct Observations<'a> {
-    history: &'a History,
-    conduct: &'a Conduct,
-    timeline: &'a Timeline<'a>,
-    counterexample: Option<&'a Counterexample>,
-    /// The operations that the counterexample needs, by invocation.
-    proof: Vec<Operation<'a>>,
-    findings: &'a [AnomalyRecord],
-    errors: Vec<String>,
-    missed: Vec<MissedWrite<'a>>,
-    rollback: Option<String>,
-    balance: Option<WrongBalance<'a>>,
-}
-
-impl<'a> Observations<'a> {
-    fn with_fate(&self, fate: Fate) -> impl Iterator<Item = &MissedWrite<'a>> + Clone {
-        self.missed.iter().filter(move |missed| missed.fate == fate)
-    }
-
-    fn has_finding(&self, kind: IncidentKind) -> bool {
-        self.findings.iter().any(|finding| finding.kind == kind.name())
-    }
-
-    fn is_workload(&self, name: &str) -> bool {
-        let settings = self.history.header().other.get("settings");
-        let mut settings = settings
-            .and_then(serde_json::Value::as_array)
-            .into_iter()
-            .flatten();
-        settings.any(|setting| setting[0] == "workload" && setting[1] == name)
-    }
-
-    /// Whether the operations read and write the values of keys.
-    fn is_about_values(&self) -> bool {
-        !(self.history.header().model.as_deref()).is_some_and(crate::workload::is_checked_at_the_end)
-    }
-
+impl Observations<'_> {
     /// What the workload calls one write.
     fn noun(&self) -> &'static str {
         match self.history.header().model.as_deref() {
@@ -265,27 +143,18 @@ impl<'a> Observations<'a> {
         }
     }
 
-    fn diagnosis(&self, real_time: bool) -> Diagnosis {
+    fn diagnosis(&self, main: &Failure<'_>) -> Diagnosis {
         use Symptom::*;
-        let evidence = Evidence::of(self);
-        let (symptom, scope) = (evidence.symptom, &evidence.scope);
+        let (symptom, scope, real_time) = (main.symptom, &main.scope, self.real_time);
         // A dequeue changes its queue, but is never counted as lost.
         let writes =
             (self.history.operations()).filter(|it| is_acknowledged_write(it) && it.f() != "dequeue");
         // With other symptoms, writes can look missing although they were applied.
         let is_about_writes = matches!(symptom, Lost | Diverged | Stale | Missing | Watch);
         let extent = |fate| Extent::of(self.with_fate(fate)).filter(|_| is_about_writes);
-        let class = self.class(&evidence);
-        // The checker may report a lost write where the run does not prove one. For example, a read may have seen a
-        // write that was later rolled back, which shows neither a loss nor a stale read. The signature is then
-        // `missing-write`.
-        let is_unproven = symptom == Missing
-            && evidence.power_failures().is_empty()
-            && Signature::new(&class) == Signature::new("lost-write")
-            && self.is_about_values();
         let failure = (scope.from, scope.to);
         // Without real-time order, a write and a read that misses it prove nothing.
-        let example = self.example(&evidence).filter(|_| real_time);
+        let example = self.example(main).filter(|_| real_time);
         let mut operations = self.proof.clone();
         if let Some(example) = &example {
             if !example.proof.is_empty() {
@@ -294,18 +163,13 @@ impl<'a> Observations<'a> {
             operations.retain(|it| it.invoked_at() <= example.missed_at);
         }
         let missed_at = example.as_ref().map(|it| it.missed_at);
-        let may_be = self.alternatives(&class, &evidence);
         let mut diagnosis = Diagnosis {
-            signature: Signature::new(if is_unproven { "missing-write" } else { &class }),
             cause: CauseKind::CannotTell,
             summary: Cause {
-                class,
-                sentence: String::new(),
+                class: main.class.clone(),
+                sentence: CauseKind::CannotTell.sentence().to_owned(),
             },
-            may_be,
             candidates: Vec::new(),
-            interpreter: evidence.for_experiments(),
-            symptom,
             headline: None,
             explanation: None,
             hint: None,
@@ -322,7 +186,7 @@ impl<'a> Observations<'a> {
             ),
             restarts: clues::restarts(self.history, self.timeline, &operations, missed_at),
             fault: None,
-            files: evidence.files.clone(),
+            files: Vec::new(),
             acknowledged: writes.count() as u64,
             lost: extent(Fate::Lost),
             diverged: extent(Fate::Diverged),
@@ -331,23 +195,7 @@ impl<'a> Observations<'a> {
             first_wrong_read: self.first_wrong_read(is_about_writes),
             life: None,
         };
-        let shown = evidence.unsynced_file();
-        let fault = match shown {
-            Some(_) => evidence.power_failures().first().copied(),
-            None => evidence.only_fault().filter(|only| {
-                !symptom.is_node_failure() || diagnosis.lasting_faults.iter().all(|it| *it == only.record)
-            }),
-        };
-        diagnosis.fault = fault.map(|it| BlamedFault {
-            description: it.record.description.clone(),
-            from_ns: it.record.from_ns,
-            to_ns: it.record.to_ns,
-        });
-        diagnosis.state(shown);
-        if !diagnosis.has_cause() {
-            diagnosis.candidates = self.candidates(&diagnosis);
-        }
-        diagnosis.describe_writes(self.noun());
+        diagnosis.describe_writes(symptom, self.noun());
         if let Some(balance) = self.balance.as_ref().filter(|_| symptom != Isolation) {
             diagnosis.describe_balance(balance, self.noun());
         }
@@ -358,98 +206,12 @@ impl<'a> Observations<'a> {
             diagnosis.headline = Some("A read saw a write that was rolled back".to_owned());
             diagnosis.explanation.clone_from(&self.rollback);
         }
-        diagnosis.add_hint(clues::truncation(self.history, self.timeline, &self.proof));
+        diagnosis.add_hint(main, clues::truncation(self.history, self.timeline, &self.proof));
         diagnosis
     }
 
-    /// The causes that experiments could establish. Each cites the latest fault before the failure that fits it.
-    fn candidates(&self, diagnosis: &Diagnosis) -> Vec<Candidate> {
-        let mut candidates: Vec<Candidate> = Vec::new();
-        let faults = self.timeline.faults.iter().rev().map(|it| &it.record);
-        for fault in faults.filter(|it| it.from_ns <= diagnosis.evident_at().0) {
-            let (kind, at) = (fault_kind(&fault.family), Nanos(fault.from_ns));
-            for cause in diagnosis.interpreter.causes(kind, &diagnosis.files) {
-                if candidates.iter().all(|it| it.cause != cause) {
-                    let fact = format!("it followed the {kind} fault at {at}");
-                    candidates.push(Candidate { cause, fact });
-                }
-            }
-        }
-        candidates
-    }
-
-    /// Returns the names of the other anomalies that a stale read may really be. Known-bug signatures written with
-    /// earlier releases use these names for the same finding, and must still match it.
-    fn alternatives(&self, class: &str, evidence: &Evidence<'_>) -> BTreeSet<String> {
-        let is_missing = evidence.symptom == Symptom::Missing;
-        let mut misses = self.missed.iter().flat_map(|it| &it.misses);
-        let may_be_lost =
-            self.missed.iter().any(|it| it.is_suspect) || is_missing && !evidence.power_failures().is_empty();
-        let may_diverge = misses.any(|it| it.invoked_at().0 >= self.conduct.load_end_ns)
-            || is_missing && !self.conduct.replicas.is_empty();
-        let names = [
-            (is_missing && class == "stale-read", "missing-write"),
-            (class == "wrong-cas", "stale-read"),
-            (may_be_lost || class == "wrong-cas", "lost-write"),
-            (may_diverge, "divergence"),
-        ];
-        let is_stale = is_missing || evidence.symptom == Symptom::Stale;
-        let is_renamed = is_stale && self.counterexample.is_some_and(|it| !self.keeps_name(it.anomaly));
-        let names = names.iter().filter(|(fits, _)| *fits && is_renamed);
-        names.map(|(_, name)| (*name).to_owned()).collect()
-    }
-
-    /// Whether the only evidence of the violation is a successful cas that expected an outdated value, with no read
-    /// that returned such a value.
-    fn is_shown_only_by_cas(&self) -> bool {
-        let is_cas = |it: &Operation<'_>| it.f() == "cas" && it.outcome() == Outcome::Ok;
-        self.proof.iter().any(is_cas)
-            && self
-                .proof
-                .iter()
-                .all(|it| mutates(*it) && it.outcome() != Outcome::Fail)
-            && self.missed.iter().flat_map(|it| &it.misses).all(is_cas)
-    }
-
-    fn keeps_name(&self, anomaly: Anomaly) -> bool {
-        !self.is_about_values()
-            || anomaly == Anomaly::PhantomValue
-            || matches!(anomaly, Anomaly::Isolation(kind) if kind != AnomalyKind::StaleRead)
-    }
-
-    /// The violation's name: the checker's, unless the whole run shows it to be something else.
-    fn class(&self, evidence: &Evidence<'_>) -> String {
-        let Some(found) = self.counterexample else {
-            return self.findings[0].kind.clone();
-        };
-        let is_undecided = self.with_fate(Fate::Undecided).next().is_some();
-        let follows_outage = !evidence.power_failures().is_empty();
-        let claims_more = matches!(
-            found.anomaly,
-            Anomaly::LostWrite | Anomaly::ResurrectedValue | Anomaly::Divergence
-        );
-        let name = match evidence.symptom {
-            _ if self.keeps_name(found.anomaly) => return anomaly_name(found.anomaly),
-            Symptom::AppliedTwice => "duplicate",
-            Symptom::FailedButApplied => "failed-write-visible",
-            Symptom::Diverged => "divergence",
-            Symptom::Stale | Symptom::Missing if !follows_outage && self.is_shown_only_by_cas() => {
-                "wrong-cas"
-            }
-            Symptom::Stale => "stale-read",
-            Symptom::Missing if is_undecided && follows_outage => "stale-read",
-            // `Missing` means that the loss of an individual write could not be proved. It still counts as a loss if a
-            // power failure restarted all nodes that held the write.
-            Symptom::Lost | Symptom::Missing if follows_outage => "lost-after-power-failure",
-            Symptom::Missing if claims_more && self.rollback.is_none() => "stale-read",
-            Symptom::Lost => "lost-write",
-            _ => return anomaly_name(found.anomaly),
-        };
-        name.to_owned()
-    }
-
-    fn example(&self, evidence: &Evidence<'_>) -> Option<Example> {
-        let (fate, word) = match evidence.symptom {
+    fn example(&self, main: &Failure<'_>) -> Option<Example> {
+        let (fate, word) = match main.symptom {
             Symptom::Lost => (Fate::Lost, "lost"),
             Symptom::Diverged => (Fate::Diverged, "only some nodes kept it"),
             Symptom::Stale => (Fate::Hidden, "acknowledged"),
@@ -457,15 +219,27 @@ impl<'a> Observations<'a> {
             _ => return None,
         };
         let ids = |list: &[Operation<'_>]| BTreeSet::from_iter(list.iter().map(|it| it.id()));
-        let (proof, writes) = (ids(&self.proof), ids(&evidence.scope.writes));
+        let (proof, writes) = (ids(&self.proof), ids(&main.scope.writes));
         let is_in_proof =
             |it: &MissedWrite<'_>| proof.contains(&it.write.id()) && !proof.is_disjoint(&ids(&it.misses));
         let is_proved =
             |it: &MissedWrite<'_>| ids(&[it.write, it.earliest_miss, it.decisive_miss]).is_subset(&proof);
         let fits =
             |it: &&MissedWrite<'_>| writes.contains(&it.write.id()) || writes.is_empty() && is_in_proof(it);
-        let rank = |it: &&MissedWrite<'_>| (it.decisive_miss.completed_at(), !is_proved(it));
-        let missed = self.with_fate(fate).filter(fits).min_by_key(rank)?;
+        // Of the writes to a register that one read missed, the last is the one that it should have returned.
+        let is_overwritten = |it: &MissedWrite<'_>| {
+            matches!(it.write.f(), "set" | "write" | "put" | "cas" | "delete")
+                && self.with_fate(fate).filter(fits).any(|later| {
+                    later.write.key() == it.write.key()
+                        && later.decisive_miss.id() == it.decisive_miss.id()
+                        && Some(later.write.invoked_at()) > it.write.completed_at()
+                })
+        };
+        let fitting = || self.with_fate(fate).filter(fits);
+        let first = fitting().map(|it| it.decisive_miss.completed_at()).min()?;
+        let missed = fitting()
+            .filter(|it| it.decisive_miss.completed_at() == first)
+            .min_by_key(|it| (is_overwritten(it), !is_proved(it)))?;
         Some(Example {
             write: missed.write.id(),
             fate: match fate {
@@ -507,54 +281,35 @@ impl<'a> Observations<'a> {
 }
 
 impl Diagnosis {
-    /// Sets the cause that experiments have established, or withdraws a cause that they refute. `needed` lists the
-    /// kinds of fault that the failure needs: it recurred with only these faults, but not with weaker faults or with
-    /// none. `file` is the pattern of the file that must be lost for the failure to occur.
-    pub(crate) fn narrow(&mut self, needed: &BTreeSet<String>, file: Option<&str>) {
-        let count = self.files.len();
-        let is_needed = |it: &DecisiveFile| file.is_none_or(|file| file == file_pattern(&it.file.path));
-        self.files.retain(|it| cuts_power(needed) && is_needed(it));
-        if self.has_cause() && self.files.len() == count {
-            return;
-        }
-        let kinds = Vec::from_iter(needed.iter().map(String::as_str)).join(" and ");
-        let files = self.files.iter().map(|it| format!("; {}", it.sentence()));
-        let fact = format!(
-            "experiments show that it needs {kinds}{}",
-            String::from_iter(files)
-        );
-        let cause = self.interpreter.cause(needed, &self.files);
-        self.fault = self.fault.take().filter(|_| !needed.is_empty());
-        self.state(cause.map(|cause| Candidate { cause, fact }));
+    pub(crate) fn of(failure: &Failure<'_>) -> Self {
+        failure.run.diagnosis(failure)
     }
 
-    /// For each fault kind in `needed`, the kinds that the failure is known to require, adds the last such fault before
-    /// the failure to `lasting_faults`, so that the report shows it.
-    pub(crate) fn keep_in_view(&mut self, needed: &BTreeSet<String>, faults: &[FaultRecord]) {
+    /// Adds what experiments have shown: that the failure needs the `needed` kinds of fault, and the loss of the files
+    /// with the pattern `file`. They show a cause only if the failure recurs `without_others`.
+    pub(crate) fn add_experiments(
+        &mut self,
+        failure: &Failure<'_>,
+        (needed, file): (&BTreeSet<String>, Option<&str>),
+        without_others: bool,
+    ) {
         let until = self.example.as_ref().map_or(self.failure.1, |it| it.missed_at);
-        let earlier = || faults.iter().filter(|it| it.applied && it.from_ns <= until.0);
+        let earlier = || (failure.run.conduct.faults.iter()).filter(|it| it.applied && it.from_ns <= until.0);
         let last = |kind: &String| earlier().rfind(|it| fault_kind(&it.family) == kind);
-        self.lasting_faults
-            .extend(needed.iter().filter_map(last).cloned());
-    }
-
-    fn state(&mut self, shown: Option<Candidate>) {
-        self.cause = shown.as_ref().map_or(CauseKind::CannotTell, |it| it.cause);
-        self.summary.sentence = self.cause.sentence().to_owned();
-        self.candidates = Vec::from_iter(shown);
-    }
-
-    /// When the symptom had certainly arisen. If reads can be stale, the first miss of a write does not date its loss.
-    pub(crate) fn evident_at(&self) -> Nanos {
-        let extent = match self.symptom {
-            Symptom::Lost => self.lost.as_ref(),
-            Symptom::Diverged => self.diverged.as_ref(),
-            _ => None,
-        };
-        let last_miss = extent
-            .filter(|_| self.hidden.is_some())
-            .map_or(0, |it| it.missed_to_ns);
-        self.failure.1.max(Nanos(last_miss))
+        let faults = Vec::from_iter(needed.iter().filter_map(last).cloned());
+        self.fault = faults.iter().max_by_key(|it| it.from_ns).map(|it| BlamedFault {
+            description: it.description.clone(),
+            from_ns: it.from_ns,
+            to_ns: it.to_ns,
+        });
+        self.lasting_faults.extend(faults);
+        if without_others {
+            let shown;
+            (shown, self.files) = causes::shown(failure, needed, file);
+            self.cause = shown.as_ref().map_or(CauseKind::CannotTell, |it| it.cause);
+            self.summary.sentence = self.cause.sentence().to_owned();
+            self.candidates = Vec::from_iter(shown);
+        }
     }
 
     pub(crate) fn has_cause(&self) -> bool {
@@ -569,23 +324,23 @@ impl Diagnosis {
 
     /// `truncation` describes an interrupted write that may explain the wrong read. The signature does not depend on
     /// it, so that known bugs keep matching.
-    fn add_hint(&mut self, truncation: Option<String>) {
+    fn add_hint(&mut self, main: &Failure<'_>, truncation: Option<String>) {
         let advice = "check whether the store accepts an incomplete request";
         self.hint = match truncation {
-            Some(fact) if matches!(self.symptom, Symptom::FailedButApplied | Symptom::Garbage) => {
+            Some(fact) if matches!(main.symptom, Symptom::FailedButApplied | Symptom::Garbage) => {
                 self.headline =
                     Some("A read seems to have returned a part of an interrupted write".to_owned());
                 self.explanation = Some(fact);
                 Some(advice.to_owned())
             }
             Some(fact) => Some(format!("{advice}: {fact}")),
-            None => (self.signature.what == "failed-write-visible").then(|| {
+            None => (main.signature.what == "failed-write-visible").then(|| {
                 "check whether a rule of the system file calls an unknown outcome `fail`".to_owned()
             }),
         };
     }
 
-    fn describe_writes(&mut self, noun: &str) {
+    fn describe_writes(&mut self, symptom: Symptom, noun: &str) {
         let of_all = format!("of {} acknowledged {noun}s", count(self.acknowledged));
         let fates = [
             (&self.lost, "never came back", None),
@@ -631,10 +386,10 @@ impl Diagnosis {
             ));
         }
         self.headline = match (&self.lost, &self.diverged) {
-            (Some(lost), _) if self.symptom == Symptom::Lost => {
+            (Some(lost), _) if symptom == Symptom::Lost => {
                 Some(format!("Lost {} {of_all}", count(lost.count)))
             }
-            (_, Some(diverged)) if self.symptom == Symptom::Diverged => {
+            (_, Some(diverged)) if symptom == Symptom::Diverged => {
                 let verb = if diverged.returned == diverged.count {
                     "disagree on"
                 } else {
@@ -704,10 +459,6 @@ impl Extent {
             missed_to_ns: misses.map(|read| read.invoked_at()).max()?.0,
         })
     }
-}
-
-fn is_acknowledged_write(operation: &Operation<'_>) -> bool {
-    operation.outcome() == Outcome::Ok && mutates(*operation)
 }
 
 fn via(nodes: &BTreeSet<String>) -> String {

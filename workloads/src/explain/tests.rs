@@ -3,59 +3,102 @@
 mod causes;
 mod moment;
 
-use checker::CheckOptions;
+use std::ops::Deref;
+
+use checker::{CheckOptions, Verdict};
 use serde_json::{Value, json};
 
 use super::*;
 use crate::analysis::made_up::{MS, Run};
-use crate::analysis::{Coverage, incidents};
+use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline};
+use crate::finding::{Contrast, Finding, Signature};
+use crate::judge::findings::CheckedRun;
+use crate::judge::{Baseline, incidents};
+
+/// A diagnosis, with what the judge has said, and the run to add experiments to.
+struct Diagnosed {
+    diagnosis: Diagnosis,
+    signature: Signature,
+    may_be: BTreeSet<String>,
+    run: Run,
+    more: Option<&'static str>,
+}
+
+impl std::fmt::Debug for Diagnosed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.diagnosis.fmt(f)
+    }
+}
+
+impl Deref for Diagnosed {
+    type Target = Diagnosis;
+
+    fn deref(&self) -> &Diagnosis {
+        &self.diagnosis
+    }
+}
 
 impl Run {
-    fn diagnose_with(&mut self, more: Option<&str>) -> Option<Diagnosis> {
+    /// Calls `examine` with the run's failure, if it has one. `more` is the kind of a further finding.
+    fn with_failure<T>(
+        &mut self,
+        more: Option<&str>,
+        examine: impl FnOnce(&Failure<'_>, &checker::Analysis) -> T,
+    ) -> Option<T> {
         let history = self.history();
         let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
-        let conduct = Conduct::of(&history);
+        let (conduct, baseline) = (Conduct::of(&history), Baseline::Control(Some(&Contrast::Skipped)));
         let (incidents, _) = incidents(
             &history,
             &conduct,
             &Coverage::of(&history),
-            crate::analysis::Baseline::Control(Some(&crate::finding::Contrast::Skipped)),
+            baseline,
+            Vec::new(),
             |_| None,
         );
-        let mut findings: Vec<AnomalyRecord> =
-            incidents.into_iter().map(|incident| incident.finding).collect();
+        let mut findings = Vec::from_iter(incidents.into_iter().map(|incident| incident.finding));
         findings.extend(more.map(|kind| AnomalyRecord {
             kind: kind.to_owned(),
             sentence: String::new(),
         }));
-        diagnose(
-            &history,
-            Some(&analysis.verdict),
-            &conduct,
-            &findings,
-            &self.errors,
-        )
+        let timeline = Timeline::of(&history, &conduct);
+        let failure = Failure::of(&history, Some(&analysis.verdict), &conduct, &timeline, &findings)?;
+        Some(examine(&failure, &analysis))
     }
 
-    #[track_caller]
-    fn expect(&mut self, cause: CauseKind) -> Diagnosis {
-        let diagnosis = self.diagnose_with(None).expect("an invalid run");
-        assert_eq!(diagnosis.cause, cause, "{diagnosis:#?}");
-        diagnosis
+    fn diagnose_with(&mut self, more: Option<&'static str>) -> Option<Diagnosed> {
+        let run = self.clone();
+        self.with_failure(more, |failure, _| Diagnosed {
+            diagnosis: Diagnosis::of(failure),
+            signature: failure.signature.clone(),
+            may_be: failure.may_be.clone(),
+            run,
+            more,
+        })
     }
 
-    /// Diagnoses the run, and asserts that the diagnosis establishes no cause.
+    /// Diagnoses the run, and asserts that no cause is stated without experiments.
     #[track_caller]
-    fn expect_open(&mut self) -> Diagnosis {
-        self.expect(CauseKind::CannotTell)
+    fn expect_open(&mut self) -> Diagnosed {
+        let diagnosed = self.diagnose_with(None).expect("an invalid run");
+        assert!(!diagnosed.has_cause() && diagnosed.files.is_empty() && diagnosed.fault.is_none());
+        diagnosed
     }
 }
 
-/// The cause, once experiments have shown that the failure needs these kinds of fault.
-fn narrowed(diagnosis: &Diagnosis, needed: &[&str]) -> CauseKind {
-    let mut diagnosis = diagnosis.clone();
-    diagnosis.narrow(&needed.iter().map(|&kind| kind.to_owned()).collect(), None);
-    diagnosis.cause
+/// The diagnosis, once experiments have shown that the failure needs these kinds of fault, and the loss of `file`.
+fn reduced(diagnosed: &Diagnosed, needed: &[&str], file: Option<&str>) -> Diagnosis {
+    let (mut diagnosis, needed) = (
+        diagnosed.diagnosis.clone(),
+        needed.iter().map(|&kind| kind.to_owned()).collect(),
+    );
+    let add = |failure: &Failure<'_>, _: &_| diagnosis.add_experiments(failure, (&needed, file), true);
+    diagnosed.run.clone().with_failure(diagnosed.more, add);
+    diagnosis
+}
+
+fn narrowed(diagnosed: &Diagnosed, needed: &[&str]) -> CauseKind {
+    reduced(diagnosed, needed, None).cause
 }
 
 /// The numbers of lost, diverged, hidden and undecided writes.
@@ -107,7 +150,12 @@ fn beginning_of_an_interrupted_write_is_not_blamed_on_another_write() {
     let hints_at = |it: &Diagnosis, words| it.hint.as_ref().is_some_and(|hint| hint.contains(words));
     let truncated = diagnose("fail", 410, "hang-up");
     assert!(hints_at(&truncated, "incomplete request"), "{truncated:?}");
-    assert!(truncated.explanation.is_some_and(|it| it.contains("the set 410")));
+    assert!(
+        truncated
+            .explanation
+            .as_ref()
+            .is_some_and(|it| it.contains("the set 410"))
+    );
     assert!(hints_at(&diagnose("ok", 410, "hang-up"), "the set 410"));
     assert!(hints_at(&diagnose("fail", 510, "hang-up"), "`fail`"));
     assert!(hints_at(&diagnose("fail", 410, "lost-reply"), "`fail`"));
@@ -164,27 +212,8 @@ fn stale_miss_before_a_fault_does_not_date_a_divergence() {
 #[test]
 fn failed_start_follows_the_fault_that_stopped_its_node() {
     let nearest_faults = |run: &mut Run| {
-        let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
-        let (conduct, coverage) = (Conduct::of(&history), Coverage::of(&history));
-        let (incidents, _) = incidents(
-            &history,
-            &conduct,
-            &coverage,
-            crate::analysis::Baseline::SameRequest,
-            |_| None,
-        );
-        let checked = crate::analysis::findings::CheckedRun {
-            history: &history,
-            analysis: None,
-            conduct: &conduct,
-            incidents: &incidents,
-            has_proved_part: false,
-            diagnosis: &diagnosis,
-            known: &[],
-            program: None,
-            options: CheckOptions::default(),
-        };
-        Vec::from_iter(checked.findings().0.remove(0).circumstances.nearest_faults)
+        let finding = run.with_failure(None, first_finding).expect("an invalid run");
+        Vec::from_iter(finding.circumstances.nearest_faults)
     };
     let mut run = Run::new("kv", 3);
     run.set(10, "n1", "k", 1)
@@ -194,26 +223,40 @@ fn failed_start_follows_the_fault_that_stopped_its_node() {
     assert_eq!(nearest_faults(run.get(2500, "n1", "k", 1)), ["kill"]);
 }
 
-/// The first finding of a run whose history is not linearizable before `ms`.
-fn finding_before(run: &mut Run, ms: u64) -> crate::finding::Finding {
-    let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
-    let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
-    let Verdict::Illegal(found) = &analysis.verdict else {
-        panic!("{analysis:?}");
-    };
-    assert!(found.prefix.last_time < Nanos(ms * MS as u64), "{found:?}");
-    let checked = crate::analysis::findings::CheckedRun {
-        history: &history,
-        analysis: Some(&analysis),
-        conduct: &Conduct::of(&history),
-        incidents: &[],
+fn first_finding(failure: &Failure<'_>, analysis: &checker::Analysis) -> Finding {
+    let (history, conduct) = (failure.run.history, failure.run.conduct);
+    let (incidents, _) = incidents(
+        history,
+        conduct,
+        &Coverage::of(history),
+        Baseline::SameRequest,
+        Vec::new(),
+        |_| None,
+    );
+    let checked = CheckedRun {
+        history,
+        analysis: Some(analysis),
+        conduct,
+        incidents: &incidents,
         has_proved_part: false,
-        diagnosis: &diagnosis,
+        failure,
         known: &[],
         program: None,
         options: CheckOptions::default(),
     };
     checked.findings().0.remove(0)
+}
+
+/// The first finding of a run whose history is not linearizable before `ms`.
+fn finding_before(run: &mut Run, ms: u64) -> Finding {
+    let first = run.with_failure(None, |failure, analysis| {
+        let Verdict::Illegal(found) = &analysis.verdict else {
+            panic!("{analysis:?}");
+        };
+        assert!(found.prefix.last_time < Nanos(ms * MS as u64), "{found:?}");
+        first_finding(failure, analysis)
+    });
+    first.expect("an invalid run")
 }
 
 #[test]
@@ -247,7 +290,7 @@ fn a_valid_run_has_no_diagnosis() {
 }
 
 #[test]
-fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_them() {
+fn lost_writes_are_counted_over_all_keys() {
     let mut run = three_lost(1);
     run.stop("pause", &["n1"], (2000, 2500))
         .stop("power-failure", &["n1"], (6000, 7000));
@@ -261,7 +304,7 @@ fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_th
         .stop("power-failure", &["n1"], (12_000, 13_000));
     run.lose(12_001, "n1", &[("other", "writes", 4000, 11_000)]);
     run.operation(18_000, "n1", ("append", "a"), json!("3,"), ("info", json!("3,")));
-    let diagnosis = run.expect(CauseKind::UnsyncedData);
+    let diagnosis = reduced(&run.expect_open(), &["power-failure"], Some("other"));
     assert_eq!(diagnosis.summary.class, "lost-after-power-failure");
     assert_eq!(
         diagnosis.headline.as_deref(),
@@ -273,9 +316,9 @@ fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_th
     );
     assert_eq!(
         files(&diagnosis),
-        ["n1: `journal` lost 36 bytes that were written from 4.99 s to 5.90 s and not synced"]
+        ["n1: `other` lost 36 bytes that were written from 4.00 s to 11.00 s and not synced"]
     );
-    assert_eq!(diagnosis.fault.expect("blamed").from_ns, 6000 * MS as u64);
+    assert_eq!(diagnosis.fault.expect("needed").from_ns, 12_000 * MS as u64);
     let read = diagnosis.first_wrong_read.expect("a read");
     let time = |index: u64| run.events[index as usize].0;
     assert_eq!(
@@ -285,41 +328,43 @@ fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_th
 }
 
 #[test]
-fn lost_file_shows_unsynced_data_or_an_unsynced_name() {
-    for (lost, cause) in [
-        (&[("log", "file", 900, 5900)][..], CauseKind::UnsyncedData),
-        (
-            &[("manifest", "rename", 4000, 4000), ("log", "writes", 5999, 5999)],
-            CauseKind::UnsyncedName,
-        ),
-        (&[("log", "failed-sync", 5000, 5900)], CauseKind::CannotTell),
-        (&[("log", "writes", 5999, 5999)], CauseKind::CannotTell),
+fn file_is_named_only_if_experiments_need_its_loss() {
+    let mut run = three_lost(1);
+    let lost = [("access", "file", 900, 5900), ("manifest", "rename", 4000, 4000)];
+    let open = run
+        .stop("power-failure", &["n1"], (6000, 7000))
+        .lose(6001, "n1", &lost)
+        .expect_open();
+    for (needed, file, cause) in [
+        ("kill", None, CauseKind::BadRecovery),
+        ("power-failure", None, CauseKind::CannotTell),
+        ("power-failure", Some("access"), CauseKind::UnsyncedData),
+        ("power-failure", Some("manifest"), CauseKind::UnsyncedName),
     ] {
-        let mut run = three_lost(1);
-        run.stop("power-failure", &["n1"], (6000, 7000))
-            .lose(6001, "n1", lost);
-        let diagnosis = run.expect(cause);
-        let named = diagnosis.files.first().map(|decisive| &*decisive.file.path);
-        assert_eq!(named, (lost[0].2 != 5999).then_some(lost[0].0));
+        let diagnosis = reduced(&open, &[needed], file);
+        assert_eq!(diagnosis.cause, cause);
+        assert_eq!(diagnosis.files.first().map(|it| &*it.file.path), file);
     }
 }
 
 #[test]
-fn unsynced_file_is_not_blamed_if_a_synced_one_can_hold_the_writes() {
-    let synced_at = |ms: i64| {
-        let file = json!({"path": "access", "lost": "file", "bytes": 36, "from_ns": 900 * MS, "to_ns": 5900 * MS, "synced_elsewhere_ns": ms * MS});
-        let mut run = three_lost(1);
-        run.stop("power-failure", &["n1"], (6000, 7000));
-        run.note(
-            6001,
-            json!({"event": "disk-loss", "node": "n1", "files": [file], "omitted": 0}),
-        );
-        run
-    };
-    synced_at(5600).expect(CauseKind::UnsyncedData);
-    let open = synced_at(5900).expect_open();
-    assert_eq!(narrowed(&open, &["kill"]), CauseKind::BadRecovery);
-    assert_eq!(narrowed(&open, &["power-failure"]), CauseKind::UnsyncedData);
+fn example_is_the_last_write_that_the_read_missed() {
+    let mut run = Run::new("kv", 1);
+    run.set(10, "n1", "k", 1)
+        .set(20, "n1", "k", 2)
+        .set(30, "n1", "k", 3)
+        .load_over(40);
+    let example = run
+        .get(50, "n1", "k", Value::Null)
+        .expect_open()
+        .diagnosis
+        .example;
+    assert_eq!(
+        run.history()
+            .operation(example.expect("a missed write").write)
+            .input(),
+        3_i64.into()
+    );
 }
 
 #[test]
@@ -340,7 +385,7 @@ fn experiments_tell_a_restart_from_a_failover_by_the_nodes_that_the_fault_hit() 
         run.stop(kind, &["n1"], (6000, 9000))
             .role(7000, "n2", "leader", 2);
         assert_eq!(shown(&mut run, kind), CauseKind::LostInFailover);
-        let read = run.expect_open().first_wrong_read.expect("a read");
+        let read = run.expect_open().diagnosis.first_wrong_read.expect("a read");
         assert_eq!(read.leader.as_deref(), Some("n2"));
     }
     for run in [
@@ -364,7 +409,10 @@ fn a_write_that_appears_again_was_only_hidden() {
         run
     };
     let diagnosis = stale_at("n2").expect_open();
-    assert_eq!((fates(&diagnosis), diagnosis.headline), ([0, 0, 1, 0], None));
+    assert_eq!(
+        (fates(&diagnosis), diagnosis.headline.clone()),
+        ([0, 0, 1, 0], None)
+    );
 }
 
 #[test]
@@ -524,7 +572,7 @@ fn nodes_disagree_only_after_time_to_catch_up() {
         }
         let backlog = crate::analysis::Backlog::of(&run.history());
         (
-            run.expect_open().summary.class,
+            run.expect_open().diagnosis.summary.class,
             backlog.missing,
             backlog.is_recent,
         )
@@ -583,7 +631,7 @@ fn a_single_node_has_no_replica_that_diverges() {
         let read = ("ok", json!([["r", 0, list]]));
         run.operation(at, "n1", ("txn", ""), json!([["r", 0, null]]), read);
     }
-    assert_eq!(run.expect_open().summary.class, "incompatible-order");
+    assert_eq!(run.expect_open().diagnosis.summary.class, "incompatible-order");
     let restarted = run.stop("kill", &["n1"], (100, 200)).expect_open();
     assert_eq!(restarted.summary.class, "incompatible-order");
 }
@@ -636,7 +684,7 @@ fn lost_transfer_is_not_blamed_on_an_opposite_one_that_failed_during_the_outage(
         );
     }
     assert_eq!(
-        run.expect_open().headline.as_deref(),
+        run.expect_open().diagnosis.headline.as_deref(),
         Some("A read does not match the transfers")
     );
 }
@@ -648,7 +696,7 @@ fn increments_after_a_restart_do_not_hide_those_that_it_lost() {
         .stop("kill", &["n1"], (100, 200));
     run.write(5000, "n1", "add", "k", json!(1));
     run.operation(5100, "n1", ("read", "k"), Value::Null, ("ok", json!(1)));
-    let headline = run.expect_open().headline;
+    let headline = run.expect_open().diagnosis.headline;
     assert_eq!(headline.as_deref(), Some("A read lacks 1 acknowledged increment"));
 }
 
@@ -684,98 +732,22 @@ fn a_queue_counts_the_elements_that_no_dequeue_can_have_taken() {
 }
 
 #[test]
-fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
-    let lost = [
-        ("serf/snapshot", "file", -300, 900),
-        ("node-id", "file", -400, -400),
-        ("run.pid", "file", -400, -400),
-    ];
-    let outage = |files: &[(&str, &str, i64, i64)]| {
+fn crash_after_a_power_failure_gets_its_cause_from_experiments() {
+    for (lost, needed, cause) in [
+        ("torn", "torn-write", CauseKind::TornWrite),
+        ("writes", "power-failure", CauseKind::UnsyncedData),
+    ] {
         let mut run = Run::new("kv", 2);
         run.set(10, "n1", "k", 1)
             .stop("power-failure", &["n1", "n2"], (1000, 2000));
-        run.lose(1001, "n1", files).lose(1002, "n2", files);
-        run
-    };
-    let diagnosis = outage(&lost)
-        .diagnose_with(Some("no-recovery"))
-        .expect("an invalid run");
-    assert_eq!(
-        (
-            diagnosis.cause,
-            narrowed(&diagnosis, &["power-failure"]),
-            &*diagnosis.summary.class
-        ),
-        (CauseKind::CannotTell, CauseKind::UnsyncedData, "no-recovery")
-    );
-    assert_eq!(
-        files(&diagnosis),
-        ["n1, n2: `node-id` was written 0.40 s before the load and never synced (36 bytes)"]
-    );
-
-    let two = [("a/epoch", "rename", 500, 500), ("vote", "file", 600, 600)];
-    let mut run = outage(&two);
-    assert_eq!(run.crash(2100, "n2").expect_open().files.len(), 2);
-    run.errors.push("FATAL cannot open the Epoch file".to_owned());
-    let named = files(&run.expect(CauseKind::UnsyncedName));
-    assert_eq!(
-        named,
-        ["n2: `a/epoch` was renamed from `tmp` at 0.50 s, and its directory was not synced"]
-    );
-
-    // Unless an error names the file, a kill might have had the same effect.
-    for (lost, since, cause) in [
-        ("torn", 990, CauseKind::TornWrite),
-        ("writes", 990, CauseKind::UnsyncedData),
-        ("writes", 300, CauseKind::UnsyncedData),
-    ] {
-        let open = outage(&[("log", lost, since, 999)])
+        let open = run
+            .lose(1001, "n1", &[("log", lost, 990, 999)])
             .crash(2100, "n1")
             .expect_open();
-        let needed: &[&str] = match lost {
-            "torn" => &["torn-write"],
-            _ => &["power-failure"],
-        };
-        assert_eq!(narrowed(&open, needed), cause);
+        assert_eq!(narrowed(&open, &[needed]), cause);
         assert_eq!(narrowed(&open, &["kill"]), CauseKind::BadRecovery);
         assert_eq!(narrowed(&open, &[]), CauseKind::CannotTell);
     }
-    let mut run = outage(&[("log", "writes", 990, 999)]);
-    run.errors.push("FATAL log is damaged".to_owned());
-    assert_eq!(run.crash(2100, "n1").expect_open().files.len(), 1);
-    for error in [
-        "File exists: 'state.json'",
-        "locked; before that, it logged: bad state.json",
-    ] {
-        let mut run = outage(&[("state.json", "file", 500, 500)]);
-        run.errors.push(error.to_owned());
-        run.crash(2100, "n1").expect_open();
-    }
-    outage(&[]).crash(2100, "n1").expect_open();
-    Run::new("kv", 1).crash(5, "n1").expect_open();
-}
-
-#[test]
-fn a_node_that_never_serves_again_is_blamed_on_the_fault_that_hit_it() {
-    let mut run = Run::new("kv", 3);
-    run.set(10, "n1", "k", 1)
-        .stop("power-failure", &["n1"], (1000, 2000));
-    run.lose(1001, "n1", &[("identity", "file", -400, -400)]);
-    run.set(3000, "n2", "k", 2)
-        .stop("kill", &["n3"], (4000, 5000))
-        .load_over(9000)
-        .get(9100, "n2", "k", 2);
-    let unrelated = run.diagnose_with(Some("any")).expect("an invalid run");
-    assert_eq!(unrelated.cause, CauseKind::CannotTell);
-    run.note(9500, json!({"event": "over", "unread": 1, "replicas": []}));
-    let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
-    assert_eq!(
-        (
-            narrowed(&diagnosis, &["power-failure"]),
-            &*diagnosis.files[0].file.path
-        ),
-        (CauseKind::UnsyncedData, "identity")
-    );
 }
 
 #[test]
@@ -788,7 +760,6 @@ fn a_restarted_node_that_runs_but_never_serves_may_have_been_left_behind() {
     run.note(9500, json!({"event": "over", "unread": 1, "replicas": []}));
     let diagnosis = run.diagnose_with(Some("no-recovery")).expect("an invalid run");
     assert_eq!(diagnosis.cause, CauseKind::CannotTell);
-    assert!(diagnosis.fault.is_some());
     let failed_start = run.crash(2100, "n1").expect_open();
     assert_eq!(narrowed(&diagnosis, &["kill"]), CauseKind::CannotTell);
     assert_eq!(narrowed(&failed_start, &["kill"]), CauseKind::BadRecovery);
@@ -810,7 +781,7 @@ fn rolled_back_write_is_no_stale_read() {
     );
     // Another node may lag, and a write that returns was not rolled back.
     for run in [&mut read_at("n2"), read_at("n1").get(50, "n1", "k", 2)] {
-        assert_eq!(run.expect_open().headline, None);
+        assert_eq!(run.expect_open().diagnosis.headline, None);
     }
 }
 

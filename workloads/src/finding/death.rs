@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use super::backtrace::NativeCrash;
 use super::words::PANICKED;
-use super::{Finding, IncidentKind, Signature};
 
 /// Introduces an error in the quote of a crash, if the process may have survived that error.
 pub(crate) const EARLIER_ERROR: &str = "before that, it logged";
@@ -39,7 +38,7 @@ pub(crate) struct Death {
     pub(crate) frame: Option<String>,
     /// How an earlier release reads the same log, if that differs. Users' files hold the signature that results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    former: Option<Box<Self>>,
+    pub(crate) former: Option<Box<Self>>,
 }
 
 impl Death {
@@ -80,29 +79,19 @@ impl Death {
             && !has(&["signal", "sigterm", "terminating", "interrupt"])
     }
 
+    /// Whether the last that the process said is that it was told to stop.
+    pub(crate) fn names_a_stop_signal(&self) -> bool {
+        let line = self.fatal.as_deref().unwrap_or_default().to_lowercase();
+        let has = |words: &[&str]| words.iter().any(|word| line.contains(word));
+        has(&["sigterm", "sigint", "sighup", "signal 15", "signal: terminated"]) && !has(&["panic", "assert"])
+    }
+
     /// Makes the signature of `former` match this death too.
     pub(crate) fn formerly(mut self, former: Self) -> Self {
         if self.former.is_none() && self != former {
             self.former = Some(Box::new(former));
         }
         self
-    }
-
-    /// `status` names a death without a fatal line.
-    pub(crate) fn finding(&self, status: &str) -> Finding {
-        let line = self.fatal.as_deref().unwrap_or(status);
-        let message = line
-            .split_once(PANICKED)
-            .and_then(|(_, rest)| rest.split_once(": "));
-        let signature = Signature::new(IncidentKind::Crash.name()).with_line(message.map_or(line, |it| it.1));
-        let mut finding = Finding::from(signature.at(self.frame.as_deref().unwrap_or_default()));
-        finding.messages.push(line.to_owned());
-        if let Some(former) = self.former.as_ref().map(|it| it.finding(status)) {
-            finding.messages.extend(former.messages);
-            finding.messages.extend(former.signature.line);
-            finding.former_frame = former.signature.frame;
-        }
-        finding
     }
 }
 

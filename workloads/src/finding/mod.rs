@@ -34,7 +34,7 @@ pub(crate) use incident::IncidentKind;
 pub(crate) use known::{KnownBug, Trigger, unseen, unseen_in_run, validate};
 pub(crate) use runtime::with_reasons_joined;
 pub(crate) use signature::{ANY, Signature, fault_kind, includes, weaker};
-pub(crate) use words::file_pattern;
+pub(crate) use words::{PANICKED, file_pattern};
 use words::{constant_words, named_file, tokens};
 
 /// Where `reduce` stores a run's finding with its evidence, in the run's folder.
@@ -86,16 +86,29 @@ pub(crate) struct Circumstances {
     pub(crate) lost_files: Vec<String>,
 }
 
-impl From<Signature> for Finding {
-    fn from(signature: Signature) -> Self {
+impl Signature {
+    /// Whether a finding with the signature `found` can be the bug that has this one.
+    pub(crate) fn covers(&self, found: Self) -> bool {
+        Finding::new(found).fits(self)
+    }
+}
+
+impl Finding {
+    /// Only `judge` may call this.
+    pub(crate) fn new(signature: Signature) -> Self {
         Self {
             signature,
             ..Self::default()
         }
     }
-}
 
-impl Finding {
+    /// The finding of results that are too old to list any. They have only the `name` and the time of their violation.
+    pub(crate) fn of_old_results(name: &str, at_s: Option<f64>) -> Self {
+        let mut finding = Self::new(Signature::new(name));
+        finding.circumstances.between_s = at_s.map(|at| (at, at));
+        finding
+    }
+
     /// The finding that `reduce` examined in the run in `folder`.
     pub(crate) fn explained(folder: &Path) -> Option<Self> {
         serde_json::from_slice(&std::fs::read(folder.join(EXPLAINED)).ok()?).ok()
@@ -211,4 +224,11 @@ impl Finding {
 /// The finding that stands for a run: its first new one, or else its first.
 pub(crate) fn principal(findings: &[Finding]) -> Option<&Finding> {
     findings.iter().min_by_key(|finding| finding.known.is_some())
+}
+
+#[cfg(test)]
+impl From<Signature> for Finding {
+    fn from(signature: Signature) -> Self {
+        Self::new(signature)
+    }
 }

@@ -297,7 +297,7 @@ mod tests {
             ("no-recovery at set/some-keys: N locked", [false, false]),
         ] {
             let fits = |is_of_keys| {
-                Finding::from(Signature::of_stall("cas", is_of_keys, "409 locked"))
+                Finding::new(Signature::of_stall("cas", is_of_keys, "409 locked"))
                     .fits(&known.parse().expect("a signature"))
             };
             assert_eq!([false, true].map(fits), expected, "{known}");

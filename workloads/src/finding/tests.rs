@@ -85,7 +85,7 @@ fn signature_holds_no_key_node_time_or_path() {
 
 #[test]
 fn known_bug_accepts_only_findings_with_its_faults_file_and_line() {
-    let mut finding = Finding::from(signature("crash: cannot read the log"));
+    let mut finding = Finding::new(signature("crash: cannot read the log"));
     finding.circumstances = Circumstances {
         faults: ["clock", "torn-write"].map(String::from).into(),
         nearest_faults: ["torn-write".to_owned()].into(),
@@ -155,7 +155,7 @@ fn typed_and_released_words_are_compared_with_the_whole_line() {
 fn rule_signature_is_readable_and_fits_its_released_form() {
     let rule = Signature::new("invariant").with_message("3 of the accepted jobs never ran");
     assert_eq!(rule.to_string(), "invariant: N of the accepted jobs never ran");
-    assert!(Finding::from(rule).fits(&signature("invariant: of the accepted jobs never ran")));
+    assert!(Finding::new(rule).fits(&signature("invariant: of the accepted jobs never ran")));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn every_anomaly_of_the_checker_can_be_a_known_bug() {
 
 #[test]
 fn damaged_keys_hide_anomalies_of_the_history_but_no_crash() {
-    let mut finding = Finding::from(Signature::new("lost-write"));
+    let mut finding = Finding::new(Signature::new("lost-write"));
     assert!(finding.blind_spots().is_empty());
     finding.known = Some("reported".to_owned());
     finding.hides.insert(ANY.to_owned());
@@ -224,7 +224,7 @@ fn accepted_assertion_accepts_no_other() {
         &format!("table of {long} end"),
         &format!("table of {long} finish"),
     ];
-    let findings = messages.map(|it| Finding::from(Signature::of_assertion(it)));
+    let findings = messages.map(|it| Finding::new(Signature::of_assertion(it)));
     for accepted in &findings {
         let known = [format!("{}=why", accepted.signature)
             .parse::<KnownBug>()

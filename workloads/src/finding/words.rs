@@ -5,7 +5,7 @@ const WORDS: usize = 14;
 /// The words of timestamps, and log levels.
 const NOISE: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT AM PM \
                      INFO WARN WARNING ERROR FATAL";
-pub(super) const PANICKED: &str = "panicked at";
+pub(crate) const PANICKED: &str = "panicked at";
 const NUMBER: &str = "N";
 /// Stands for an id, an address or a path.
 const VALUE: &str = "*";

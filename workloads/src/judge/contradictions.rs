@@ -1,110 +1,32 @@
-//! Findings beyond the checker: failed assertions, crashed nodes, diverged replicas, lost data and failure to recover.
+//! Recorded facts that cannot both hold: two leaders of one term, two states at one index, and acknowledged data that
+//! the store reports as lost.
 
 use checker::history::{History, Nanos, Operation, Outcome};
-use nemesis::Record;
 
-use super::coverage::Coverage;
-use super::events::{Entry, Note};
-use super::exercise::Exercised;
 use super::incident::{Incident, is_write, last_write, node_of};
-use super::liveness::Baseline;
-use super::summary::Conduct;
-use super::{liveness, revision_order};
+use crate::analysis::{Conduct, Entry, Note};
 use crate::cluster::divergences;
-use crate::finding::{Death, Finding, IncidentKind};
+use crate::finding::IncidentKind;
 use crate::system::is_lost;
-use crate::verdict::Doubt;
 
-/// Everything that makes a run invalid whatever the checker says, and a reason to call it unknown if the system may not
-/// have had the time to recover. `last_log_line` quotes the log of the node of that name.
-pub(crate) fn incidents(
-    history: &History,
-    conduct: &Conduct,
-    coverage: &Coverage,
-    baseline: Baseline<'_>,
-    last_log_line: impl Fn(&str) -> Option<String>,
-) -> (Vec<Incident>, Option<Doubt>) {
-    let crashes = conduct.died_by_themselves();
-    let crashes = crashes.map(|(node, how)| crash(history, node, how, last_log_line(node)));
-    let diverged = divergences(&conduct.replicas).into_iter();
-    let diverged = diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes));
-    // A node that the tracer has killed stays down, so the system need not recover.
-    let (stalls, doubt) = match conduct.trapped.is_empty() {
-        true => liveness::check(history, conduct, coverage, baseline),
-        false => Default::default(),
-    };
-    let two_leaders = history
+pub(super) fn two_leaders(history: &History) -> Option<Incident> {
+    history
         .nemesis_events()
         .iter()
         .find_map(|event| match Entry::of(event) {
-            Entry::Note(Note::TwoLeaders(rivals)) => rivals.incident(),
+            Entry::Note(Note::TwoLeaders(rivals)) if rivals.is_forbidden => Some(Incident::new(
+                IncidentKind::TwoLeaders,
+                format!("Two leaders in term {}", rivals.term),
+                rivals.sentence(),
+                rivals.facts().into(),
+            )),
             _ => None,
-        });
-    let all = super::self_checks::failed_assertions(history, conduct)
-        .chain(two_leaders)
-        .chain(crashes)
-        .chain(diverged);
-    let all = all.chain(
-        Exercised::of(history)
-            .map(|it| it.incidents())
-            .unwrap_or_default(),
-    );
-    let others = [reported_loss(history), revision_order::incident(history)];
-    (
-        all.chain(others.into_iter().flatten()).chain(stalls).collect(),
-        doubt,
-    )
+        })
 }
 
-fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) -> Incident {
-    let event = history.nemesis_events().iter().find(|event| {
-        matches!(Entry::of(event), Entry::Record(Record::Crashed { node: crashed, status })
-            if crashed.as_str() == node && status.is_none_or(|status| status.to_string() == how))
-    });
-    // Prefer the quote taken at the crash: the log also has the output of earlier and later processes.
-    let quote = event.and_then(|event| Some(event.value.to_json()["quote"].as_str()?.to_owned()));
-    let quote = quote.or(last_line);
-    let recorded = event.and_then(|it| serde_json::from_value(it.value.to_json()["death"].take()).ok());
-    let identity = Some(crash_identity(
-        recorded,
-        quote.as_deref().unwrap_or_default(),
-        how,
-    ));
-    let quote = quote.map_or_else(String::new, |line| format!("; {line}"));
-    let sentence = format!("{node} exited unexpectedly ({how}){quote}");
-    let facts = Vec::from_iter(event.map(|event| (event.time, sentence.clone())));
-    Incident {
-        identity,
-        ..Incident::new(
-            IncidentKind::Crash,
-            format!("Node {node} crashed"),
-            sentence,
-            facts,
-        )
-    }
-}
-
-/// Builds the finding by which a crash is matched against known bugs. `recorded` is `None` in older histories and in
-/// those from containers. The `Death` is then reconstructed from the log line in `quote`, which has one of two formats.
-fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding {
-    let between = |start: &str, end: &str| quote.split_once(start)?.1.split(end).next();
-    let (error, last) = (
-        between("it logged: ", "\n"),
-        between("last log line: ", "; before that, "),
-    );
-    let was_signalled = !status.starts_with("exit code");
-    let death = recorded.unwrap_or_else(|| Death::of("", error, last, was_signalled));
-    let mut finding = death.finding(status);
-    // Known-bug signatures written with earlier releases contain this log line or exit status. Add it to the messages
-    // so that those signatures still match.
-    let released = error.or(last.filter(|_| !was_signalled)).unwrap_or(status);
-    finding.messages.push(released.to_owned());
-    if finding.signature.is_vague() {
-        // The user must be able to accept it by words of their own choice.
-        finding.messages.push(quote.to_owned());
-    }
-    finding.messages.dedup();
-    finding
+pub(super) fn diverged_replicas(conduct: &Conduct) -> impl Iterator<Item = Incident> {
+    let diverged = divergences(&conduct.replicas).into_iter();
+    diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes))
 }
 
 fn divergence(at: Nanos, index: u64, hashes: &[(String, String)]) -> Incident {
@@ -132,7 +54,7 @@ fn error_of(operation: Operation<'_>) -> Option<(Nanos, String)> {
 }
 
 /// The first reply that a `lost` rule matched, once the system had something to lose.
-fn reported_loss(history: &History) -> Option<Incident> {
+pub(super) fn reported_loss(history: &History) -> Option<Incident> {
     let writes = (history.operations()).filter(|write| is_write(*write) && write.outcome() == Outcome::Ok);
     let first_write = writes.filter_map(Operation::completed_at).min()?;
     let mut later = history.operations().filter(|it| it.invoked_at() > first_write);

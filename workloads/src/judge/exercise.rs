@@ -3,19 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use checker::history::{History, Nanos, Operation, Outcome};
+use checker::history::{History, Nanos, Outcome};
 use nemesis::FaultSpec;
 use serde::{Serialize, Serializer};
 
-use super::events::{Entry, Note};
 use super::incident::Incident;
+use crate::analysis::Conduct;
+use crate::analysis::events::{Entry, Note};
+use crate::analysis::exercise::{request_of, setting};
 use crate::exercise::{
-    Change, DUMP, Difference, Dump, EXERCISE, Failing, Ledger, Owner, Purpose, REQUEST, Request, Script,
-    Stuck, abridged,
+    Change, DUMP, Difference, Dump, EXERCISE, Failing, Ledger, Owner, Purpose, Script, Stuck, WITNESSES,
+    abridged,
 };
 use crate::finding::{Finding, IncidentKind, KnownBug, Signature};
 use crate::record::results::Validity;
-use crate::verdict::situation::Situation;
 
 /// The maximum number of requests and faults listed in a finding. Also limits how many unanswered requests are
 /// reported.
@@ -46,32 +47,7 @@ impl Serialize for DumpCheck {
     }
 }
 
-fn request_of(operation: Operation<'_>) -> Option<(Owner, Request)> {
-    let owner = Owner::of(operation.key().filter(|_| operation.f() == REQUEST)?.as_str()?)?;
-    Some((owner, serde_json::from_value(operation.input().to_json()).ok()?))
-}
-
-fn setting<'a>(history: &'a History, name: &str) -> Option<&'a str> {
-    let settings = history.header().other.get("settings")?.as_array()?;
-    settings.iter().find(|it| it[0] == name)?[1].as_str()
-}
-
-/// For the run of a script, which requests were accepted. A store that refuses them has not been tested.
-pub(super) fn situations(history: &History) -> impl Iterator<Item = Situation> {
-    let operations = setting(history, "script")
-        .map(|_| history.operations())
-        .into_iter()
-        .flatten();
-    let accepted = operations
-        .filter(|it| it.outcome() == Outcome::Ok)
-        .filter_map(request_of);
-    accepted.map(|(_, request)| Situation::Result {
-        f: request.name,
-        kind: "ok".to_owned(),
-    })
-}
-
-fn no_recovery(at: Nanos, stuck: &Stuck) -> Incident {
+fn no_recovery(at: Nanos, stuck: &Stuck, is_script: bool) -> Incident {
     let Stuck { node, fault, .. } = stuck;
     let (frame, headline) = match &stuck.failing {
         Failing::Start => ("start", format!("{node} does not start after `{fault}`")),
@@ -95,6 +71,8 @@ fn no_recovery(at: Nanos, stuck: &Stuck) -> Incident {
             .at(frame)
             .with_message(words),
     );
+    // A start is itself part of the fault, and a script repeats a finding that has had its control.
+    incident.stalled_with = (stuck.failing != Failing::Start && !is_script).then(|| stuck.error.clone());
     incident.with_stuck([node.as_str()])
 }
 
@@ -147,7 +125,7 @@ impl<'a> Exercised<'a> {
         findings.sort_by_cached_key(|it| {
             known
                 .iter()
-                .any(|bug| Finding::from(exercised.ledger.signature(it)).fits(&bug.signature))
+                .any(|bug| bug.signature.covers(exercised.ledger.signature(it)))
         });
         exercised.findings = findings;
         Some(exercised)
@@ -169,7 +147,12 @@ impl<'a> Exercised<'a> {
     }
 
     pub(crate) fn incidents(&self) -> Vec<Incident> {
-        let stuck = self.ledger.stuck.iter().map(|(at, it)| no_recovery(*at, it));
+        let is_script = setting(self.history, "script").is_some();
+        let stuck = self
+            .ledger
+            .stuck
+            .iter()
+            .map(|(at, it)| no_recovery(*at, it, is_script));
         self.findings
             .iter()
             .map(|it| self.incident(it))
@@ -396,4 +379,24 @@ impl<'a> Exercised<'a> {
         }
         notes
     }
+}
+
+/// The errors of the kinds of request whose last responses were all failures. `None` for another workload, and for a
+/// load that did not finish.
+pub(super) fn lasting_errors(history: &History) -> Option<Vec<String>> {
+    (is_exercise(history) && Conduct::of(history).cut_short.is_none()).then_some(())?;
+    let mut streaks = BTreeMap::<String, Vec<&str>>::new();
+    for operation in history.operations() {
+        let name = request_of(operation).map_or(operation.f().to_owned(), |(_, it)| it.name);
+        match operation.error() {
+            Some(error) => streaks.entry(name).or_default().push(error),
+            None => drop(streaks.remove(&name)),
+        }
+    }
+    let lasting = streaks.into_values().filter(|it| it.len() >= WITNESSES);
+    Some(
+        lasting
+            .filter_map(|it| Some(format!("{:.1000}", it.last()?)))
+            .collect(),
+    )
 }

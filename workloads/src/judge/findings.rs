@@ -1,5 +1,6 @@
 //! The findings of a run, including those that a known bug would hide from the checker.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
@@ -8,20 +9,21 @@ use checker::program::{Violation, message, rejection, violations};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 use nemesis::Record;
 
-use super::consistency::{self, Consistency};
-use super::diagnosis::{Diagnosis, anomaly_name, diagnose};
-use super::events::Entry;
+use super::failure::{Failure, anomaly_name};
 use super::incident::Incident;
-use super::lost_file::disk_losses;
-use super::operations::mutates;
-use super::summary::Conduct;
-use super::timeline::Timeline;
 use super::wrong_reads::{Wrong, wrong_reads};
+use crate::analysis::DiskLoss;
+use crate::analysis::consistency::{self, Consistency};
+use crate::analysis::disk_loss::LossKind;
+use crate::analysis::disk_losses;
+use crate::analysis::events::Entry;
+use crate::analysis::operations::mutates;
+use crate::analysis::summary::Conduct;
 use crate::finding::{ANY, Circumstances, Finding, KnownBug, Signature, fault_kind, file_pattern};
 use crate::system::ProgramCommand;
 use crate::verdict::{Doubt, DoubtKind};
 
-/// The generic anomaly name for a violation that has no diagnosis, or that was proved by checking a single key after
+/// The generic anomaly name for a violation that has no other name, or that was proved by checking a single key after
 /// the check of the whole history gave up (see [`CheckedRun::has_proved_part`]).
 pub(crate) const PROVED_PART: &str = "violation";
 /// A rule's messages may all differ, so only this many new ones are listed.
@@ -39,7 +41,7 @@ pub(crate) struct CheckedRun<'a> {
     pub(crate) incidents: &'a [Incident],
     /// Whether a violation was proved on one key, after the check of the whole history gave up.
     pub(crate) has_proved_part: bool,
-    pub(crate) diagnosis: &'a Diagnosis,
+    pub(crate) failure: &'a Failure<'a>,
     pub(crate) known: &'a [KnownBug],
     pub(crate) options: CheckOptions,
     /// The program of a user's own workload.
@@ -49,29 +51,16 @@ pub(crate) struct CheckedRun<'a> {
 impl CheckedRun<'_> {
     /// The distinct findings, and the reason if there may be others behind a known bug.
     pub(crate) fn findings(&self) -> (Vec<Finding>, Option<Doubt>) {
-        let losses = disk_losses(self.history);
-        let lost = losses
-            .iter()
-            .rev()
-            .flat_map(|(at, loss)| loss.files.iter().map(|file| (*at, file)));
-        let suspects = self
-            .diagnosis
-            .files
-            .iter()
-            .map(|suspect| (Nanos(0), &suspect.file));
         let mut search = FindingCollector {
             run: self,
-            lost_files: suspects
-                .chain(lost)
-                .map(|(at, file)| (at, file_pattern(&file.path)))
-                .collect(),
+            losses: disk_losses(self.history),
             found: Vec::new(),
         };
         let verdict = self.analysis.map(|it| &it.verdict);
         let mut is_complete = !matches!(verdict, Some(Verdict::Unknown(_)));
         if let Some(Verdict::Illegal(first)) = verdict {
             is_complete =
-                search.add_violation(first, self.diagnosis, &[]) && search.add_hidden(first).is_some();
+                search.add_violation(first, self.failure, &[]) && search.add_hidden(first).is_some();
         }
         for incident in self.incidents {
             let times = Vec::from_iter(incident.facts.iter().map(|(at, _)| *at));
@@ -82,7 +71,7 @@ impl CheckedRun<'_> {
             search.add(finding);
         }
         if self.has_proved_part {
-            search.add(search.placed(Signature::new(PROVED_PART).into(), &[]));
+            search.add(search.placed(Finding::new(Signature::new(PROVED_PART)), &[]));
         }
         let is_hiding = !is_complete && search.found.iter().all(|finding| finding.known.is_some());
         (
@@ -99,8 +88,7 @@ impl CheckedRun<'_> {
             Entry::Record(Record::Crashed { node, .. }) => Some((event.time, node.to_string())),
             _ => None,
         })?;
-        let timeline = Timeline::of(self.history, self.conduct);
-        let stop = &timeline.last_stop(&node, at)?.record;
+        let stop = &self.failure.run.timeline.last_stop(&node, at)?.record;
         let running = Nanos(stop.to_ns.unwrap_or(u64::MAX))..at;
         let has_served = self.history.operations().any(|it| {
             it.outcome() == Outcome::Ok
@@ -114,8 +102,7 @@ impl CheckedRun<'_> {
 /// Collects the findings of a run.
 struct FindingCollector<'a> {
     run: &'a CheckedRun<'a>,
-    /// The patterns of the damaged files, the most suspect first, each with the time from which it counts.
-    lost_files: Vec<(Nanos, String)>,
+    losses: Vec<(Nanos, DiskLoss)>,
     found: Vec<Finding>,
 }
 
@@ -142,9 +129,9 @@ impl FindingCollector<'_> {
     }
 
     /// Returns whether the violation is known. The anomalies in `alike` cannot be told apart.
-    fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis, alike: &[&str]) -> bool {
-        let mut finding = Finding::from(diagnosis.signature.clone());
-        finding.may_be.clone_from(&diagnosis.may_be);
+    fn add_violation(&mut self, found: &Counterexample, failure: &Failure<'_>, alike: &[&str]) -> bool {
+        let mut finding = Finding::new(failure.signature.clone());
+        finding.may_be.clone_from(&failure.may_be);
         // If a cas succeeded although it expected an outdated value, either the system missed the newer write, or it
         // did not compare the values at all. Without a read to tell these apart, the finding may also be `wrong-cas`.
         let needed = || found.operations.iter().filter(|it| !it.weakened);
@@ -161,8 +148,8 @@ impl FindingCollector<'_> {
         }
         let mut times = times(&found.operations);
         // A lost write can break the history at once, although only a read after a later fault shows that.
-        times.extend([found.prefix.last_time, diagnosis.evident_at()]);
-        let stale = self.placed(Signature::new("stale-read").into(), &times);
+        times.extend([found.prefix.last_time, failure.evident_at()]);
+        let stale = self.placed(Finding::new(Signature::new("stale-read")), &times);
         let of_cas = [Anomaly::NonAtomicCas, Anomaly::WrongCas, Anomaly::WrongMismatch];
         if of_cas.map(anomaly_name).contains(&finding.signature.what)
             && last_read(found).is_some()
@@ -181,7 +168,7 @@ impl FindingCollector<'_> {
         let is_ambiguous = alike.contains(&&*finding.signature.what);
         let mut others = alike
             .iter()
-            .map(|name| self.placed(Signature::new(name).into(), &times));
+            .map(|name| self.placed(Finding::new(Signature::new(name)), &times));
         let known = others.find(|it| is_ambiguous && it.known.is_some());
         self.add(known.unwrap_or_else(|| self.placed(finding, &times)))
             .known
@@ -196,8 +183,8 @@ impl FindingCollector<'_> {
         let consistency = Consistency::of(run.history.header()).ok()?;
         let mut options = consistency.options(run.options.clone());
         let named = |anomaly| match anomaly == first.anomaly {
-            true => Finding::from(run.diagnosis.signature.clone()),
-            false => Signature::new(&anomaly_name(anomaly)).into(),
+            true => Finding::new(run.failure.signature.clone()),
+            false => Finding::new(Signature::new(&anomaly_name(anomaly))),
         };
         if first.anomaly == Anomaly::Invariant {
             self.add_invariants(first)?;
@@ -236,9 +223,9 @@ impl FindingCollector<'_> {
             // As for the first violation, the rule may rest on later operations than it names.
             let times = Vec::from_iter(
                 ends.flatten()
-                    .chain([first.prefix.last_time, self.run.diagnosis.failure.1]),
+                    .chain([first.prefix.last_time, self.run.failure.scope.to]),
             );
-            let finding = with_message(self.run.diagnosis.signature.clone(), &rule_of(found, history));
+            let finding = with_message(self.run.failure.signature.clone(), &rule_of(found, history));
             self.add(self.placed(finding, &times));
             if self.found.iter().filter(|it| it.known.is_none()).count() >= MOST_NEW_RULES {
                 break;
@@ -255,7 +242,7 @@ impl FindingCollector<'_> {
             let names = group.wrong.names();
             let each = names
                 .iter()
-                .map(|name| self.placed(Signature::new(name).into(), &group.between));
+                .map(|name| self.placed(Finding::new(Signature::new(name)), &group.between));
             let finding = self.add(each.min_by_key(|it| it.known.is_none())?);
             // The report's proof is of the first finding only.
             if let (None, [], [read, ..]) = (&finding.known, &finding.messages[..], &group.reads[..]) {
@@ -304,7 +291,13 @@ impl FindingCollector<'_> {
                 Verdict::Illegal(found) => {
                     let is_known = self.add_violation(
                         found,
-                        &diagnose(&part, Some(&analysis.verdict), run.conduct, &[], &[])?,
+                        &Failure::of(
+                            &part,
+                            Some(&analysis.verdict),
+                            run.conduct,
+                            run.failure.run.timeline,
+                            &[],
+                        )?,
                         alike,
                     );
                     // Without a stale read, the rest of its key can be checked.
@@ -335,6 +328,28 @@ impl FindingCollector<'_> {
         Some(())
     }
 
+    /// The patterns of the files that lost data until `to`, in the order in which `reduce` should test them: first those
+    /// that one of the `messages` names, then those that lost a name or all their data, then the largest losses.
+    fn lost_files(&self, to: Nanos, messages: &[String]) -> Vec<String> {
+        let losses = self.losses.iter().rev().filter(|(at, _)| *at <= to);
+        let mut files = Vec::from_iter(losses.flat_map(|(_, loss)| &loss.files));
+        files.sort_by_cached_key(|file| {
+            let name = file.path.rsplit('/').next().unwrap_or_default();
+            let is_named = messages.iter().any(|it| it.contains(name));
+            let is_empty = file.bytes == 0 && matches!(file.lost, LossKind::File | LossKind::Writes);
+            let is_partial = matches!(file.lost, LossKind::Writes | LossKind::Torn);
+            (
+                !is_named,
+                is_empty || file.lost == LossKind::Deletion,
+                is_partial,
+                Reverse(file.bytes),
+            )
+        });
+        let mut seen = BTreeSet::new();
+        let patterns = files.iter().map(|file| file_pattern(&file.path));
+        patterns.filter(|it| seen.insert(it.clone())).collect()
+    }
+
     /// The finding with the circumstances of a proof at these times. Without any, the proof spans the run.
     fn placed(&self, mut finding: Finding, times: &[Nanos]) -> Finding {
         let conduct = self.run.conduct;
@@ -343,16 +358,11 @@ impl FindingCollector<'_> {
         let earlier = || (conduct.faults.iter()).filter(|fault| fault.applied && fault.from_ns <= to.0);
         let active = earlier().filter(|fault| fault.to_ns.is_none_or(|end| end >= from.0));
         let nearest = active.chain(earlier().max_by_key(|fault| fault.to_ns.unwrap_or(u64::MAX)));
-        let mut seen = BTreeSet::new();
-        let lost = self
-            .lost_files
-            .iter()
-            .filter(|(at, file)| *at <= to && seen.insert(file));
         finding.circumstances = Circumstances {
             between_s: Some((from.as_seconds(), to.as_seconds())),
             faults: earlier().map(|it| fault_kind(&it.family).to_owned()).collect(),
             nearest_faults: nearest.map(|it| fault_kind(&it.family).to_owned()).collect(),
-            lost_files: lost.map(|(_, file)| file.clone()).collect(),
+            lost_files: self.lost_files(to, &finding.messages),
         };
         if finding.circumstances.faults.is_empty() {
             finding.signature = finding.signature.needing([]);
@@ -396,12 +406,12 @@ fn times(proof: &[CoreOperation]) -> Vec<Nanos> {
 fn with_message(signature: Signature, message: &str) -> Finding {
     Finding {
         messages: vec![message.to_owned()],
-        ..signature.with_message(message).into()
+        ..Finding::new(signature.with_message(message))
     }
 }
 
 /// Whether a violation of a user's invariant matches one of the `known` bugs. Ignores which faults the bug needs.
-pub(super) fn may_be_known(found: &Violation, history: &History, known: &[KnownBug]) -> bool {
+pub(crate) fn may_be_known(found: &Violation, history: &History, known: &[KnownBug]) -> bool {
     let signature = Signature::new(&anomaly_name(Anomaly::Invariant));
     let finding = with_message(signature, &rule_of(found, history));
     known.iter().any(|bug| finding.fits(&bug.signature.symptom()))

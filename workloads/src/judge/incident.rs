@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome};
 
-use super::operations::mutates;
-use crate::finding::{self, IncidentKind, Signature};
+use crate::analysis::operations::mutates;
+use crate::finding::{Finding, IncidentKind, Signature};
 use crate::record::results::AnomalyRecord;
 
 /// A finding, with the details that the report shows.
@@ -20,9 +20,11 @@ pub(crate) struct Incident {
     pub(crate) stuck: BTreeSet<String>,
     /// Its signature, if that says more than its kind and its sentence.
     pub(crate) signature: Option<Signature>,
+    /// For a stall that is a finding only if a control does not have it too, its error.
+    pub(super) stalled_with: Option<String>,
     /// The signature and messages that are matched against known bugs. Set for a crash, a failed assertion or a failure
     /// to recover.
-    pub(super) identity: Option<finding::Finding>,
+    pub(super) identity: Option<Finding>,
 }
 
 impl Incident {
@@ -39,14 +41,15 @@ impl Incident {
             facts,
             stuck: BTreeSet::new(),
             signature: None,
+            stalled_with: None,
             identity: None,
         }
     }
 
     /// Converts the incident to a finding that can be matched against known bugs.
-    pub(crate) fn occurrence(&self) -> finding::Finding {
+    pub(crate) fn occurrence(&self) -> Finding {
         let signature = || (self.signature.clone()).unwrap_or_else(|| Signature::new(&self.finding.kind));
-        self.identity.clone().unwrap_or_else(|| signature().into())
+        self.identity.clone().unwrap_or_else(|| Finding::new(signature()))
     }
 
     pub(super) fn with_stuck<'a>(mut self, nodes: impl IntoIterator<Item = &'a str>) -> Self {

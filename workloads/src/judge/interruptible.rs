@@ -10,8 +10,10 @@ use checker::history::History;
 use checker::{Analysis, CheckOptions, Explain, Limit, Verdict};
 
 use crate::analysis::consistency;
-use crate::runner::signals::Signals;
 use crate::system::ProgramCommand;
+
+/// Returns the name of a signal that asks the process to stop, once one has come.
+pub(crate) type Signal<'a> = &'a dyn Fn() -> Option<String>;
 
 /// How long the check may continue after a signal.
 const MOMENT: Duration = Duration::from_millis(700);
@@ -26,9 +28,9 @@ pub(super) fn checked(
     history: &Arc<History>,
     options: CheckOptions,
     program: Option<&ProgramCommand>,
-    signals: Option<&Signals>,
+    signal: Option<Signal<'_>>,
 ) -> Result<(Analysis, Option<String>)> {
-    let Some(signals) = signals else {
+    let Some(signal) = signal else {
         return Ok((consistency::check(history, &options, program)?, None));
     };
     let (sender, found) = mpsc::channel();
@@ -45,7 +47,7 @@ pub(super) fn checked(
             Err(RecvTimeoutError::Disconnected) => bail!("the checker panicked: see above"),
             Err(RecvTimeoutError::Timeout) => {}
         }
-        if let Some(name) = signals.came()
+        if let Some(name) = signal()
             && Instant::now() > *give_up.get_or_insert_with(|| Instant::now() + MOMENT)
         {
             // The thread cannot be cancelled and runs until the program exits. Do a quick check alongside it.
@@ -95,7 +97,7 @@ mod tests {
             ..CheckOptions::default()
         };
         let (analysis, name) =
-            checked(&history, options, None, Some(&Signals::after("Ctrl-C"))).expect("checked");
+            checked(&history, options, None, Some(&|| Some("Ctrl-C".to_owned()))).expect("checked");
         assert_eq!(name.as_deref(), Some("Ctrl-C"));
         assert!(
             matches!(analysis.verdict, Verdict::Unknown(Limit::Stopped)),
@@ -109,7 +111,7 @@ mod tests {
             &history,
             CheckOptions::default(),
             None,
-            Some(&Signals::after("Ctrl-C")),
+            Some(&|| Some("Ctrl-C".to_owned())),
         )
         .expect("checked");
         assert_eq!(name, None);

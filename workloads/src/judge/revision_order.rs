@@ -6,10 +6,10 @@ use std::collections::HashMap;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
-use super::consistency::Consistency;
 use super::incident::{Incident, node_of};
-use super::numbers::count;
-use super::operations::is_mutation;
+use crate::analysis::consistency::Consistency;
+use crate::analysis::numbers::count;
+use crate::analysis::operations::is_mutation;
 use crate::finding::IncidentKind;
 use crate::system::{Revisions, is_read, is_write};
 

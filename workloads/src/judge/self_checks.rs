@@ -1,15 +1,17 @@
 //! The store's own word against itself: failed assertions, reports of sanitizers, and log lines that its file calls fatal.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use checker::history::{History, Nanos};
 use regex_lite::Regex;
 
-use super::events::{Entry, Note};
 use super::incident::Incident;
-use super::summary::Conduct;
+use crate::analysis::events::{Entry, Note};
+use crate::analysis::summary::Conduct;
 use crate::finding::{Finding, IncidentKind, Signature};
+use crate::logs::{self, LogDigest};
 
 /// The field of a history's header with the patterns of `fatal_log`.
 pub(crate) const FATAL_LOG: &str = "fatal_log";
@@ -70,7 +72,7 @@ fn incident(
 ) -> Incident {
     let identity = Finding {
         messages: vec![message],
-        ..signature.into()
+        ..Finding::new(signature)
     };
     Incident {
         identity: Some(identity),
@@ -114,8 +116,34 @@ pub(super) fn failed_assertions<'a>(
     })
 }
 
+/// The failed checks in the nodes' logs, one for each signature. A line that `others` already quote is left out.
+pub(super) fn failed_checks(
+    dir: &Path,
+    history: &History,
+    conduct: &Conduct,
+    others: &[Incident],
+) -> Vec<Incident> {
+    let mut incidents = Vec::new();
+    for node in &history.header().nodes {
+        let time = |at: Option<i64>| Nanos(at.map_or(conduct.end_ns, |at| conduct.end_ns.min(at as u64)));
+        let sizes = logs::sizes(&dir.join(node));
+        if let Ok(log) = logs::open(dir, node) {
+            let lines = LogDigest::timed_lines(log, &sizes).map(|(at, line)| (time(at), line));
+            incidents.extend(logged_failures(history, conduct, node, lines));
+        }
+    }
+    let quoted = Vec::from_iter(others.iter().flat_map(|it| it.occurrence().messages));
+    let mut seen = BTreeSet::new();
+    incidents.retain(|it| {
+        let finding = it.occurrence();
+        !finding.messages.iter().any(|line| quoted.contains(line))
+            && seen.insert(finding.signature.to_string())
+    });
+    incidents
+}
+
 /// The findings in the log of `node`, whose `lines` come with their times. Several may have one signature.
-pub(crate) fn logged_failures(
+fn logged_failures(
     history: &History,
     conduct: &Conduct,
     node: &str,

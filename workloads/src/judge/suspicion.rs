@@ -50,7 +50,7 @@ pub(super) fn left(analysis: &Analysis, violated: &Violated) -> Option<String> {
 
 /// A history of `events` (process, type, function, value) in which the online checker reported a violation.
 #[cfg(test)]
-pub(super) fn judged(events: &[(u64, &str, &str, Option<u64>)]) -> String {
+pub(crate) fn judged(events: &[(u64, &str, &str, Option<u64>)]) -> String {
     let mut lines = vec![serde_json::json!({"ordeal": 1, "model": "kv"})];
     for (time, (process, kind, f, value)) in (0..).zip(events) {
         lines.push(serde_json::json!({
@@ -66,7 +66,7 @@ pub(super) fn judged(events: &[(u64, &str, &str, Option<u64>)]) -> String {
 }
 
 #[cfg(test)]
-pub(super) const STALE: [(u64, &str, &str, Option<u64>); 4] = [
+pub(crate) const STALE: [(u64, &str, &str, Option<u64>); 4] = [
     (0, "invoke", "set", Some(1)),
     (0, "ok", "set", Some(1)),
     (1, "invoke", "get", None),

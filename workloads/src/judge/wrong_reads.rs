@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
-use super::fates::{Fate, missed_writes};
-use super::summary::Conduct;
-use super::timeline::{Injection, Timeline};
-use super::versions::{Key, Read, keys};
+use crate::analysis::fates::{Fate, missed_writes};
+use crate::analysis::summary::Conduct;
+use crate::analysis::timeline::{Injection, Timeline};
+use crate::analysis::versions::{Key, Read, keys};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Wrong {

@@ -9,8 +9,8 @@ use jiff::tz::TimeZone;
 use nemesis::os::node_log::RESTART_LINE;
 
 use super::exceptions::{Exception, Exceptions, Handling};
-use super::log_line::{Severity, severity, template};
-use super::logs::{lines, stamp_in};
+use super::excerpt::{lines, stamp_in};
+use super::line::{Severity, severity, template};
 
 /// How many of a log's first errors are kept.
 const FIRST_ERRORS: usize = 5;
@@ -75,14 +75,14 @@ pub(crate) struct LogDigest {
 }
 
 /// A line for the verdict.
-pub(super) struct Quote<'a> {
-    pub(super) at: Option<Nanos>,
-    pub(super) is_error: bool,
-    pub(super) text: &'a str,
+pub(crate) struct Quote<'a> {
+    pub(crate) at: Option<Nanos>,
+    pub(crate) is_error: bool,
+    pub(crate) text: &'a str,
 }
 
 /// When a log first had the size `end`. A later line was logged after the run.
-pub(super) fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
+pub(crate) fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
     sizes.first()?;
     Some(
         sizes
@@ -94,7 +94,7 @@ pub(super) fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
 impl LogDigest {
     /// What to quote for a failure between two moments: the worst exception until then, and the first error of that
     /// time or else of the time before. Without an error of that time, also its first warning or new line.
-    pub(super) fn quotes(&self, (from, to): (Nanos, Nanos)) -> Vec<Quote<'_>> {
+    pub(crate) fn quotes(&self, (from, to): (Nanos, Nanos)) -> Vec<Quote<'_>> {
         let (start, end) = (Some(from.0 as i64), Some(to.0 as i64));
         // An error may be logged, or be noticed, a moment after its effect.
         let (early, late) = (

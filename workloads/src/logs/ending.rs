@@ -6,8 +6,8 @@ use jiff::tz::TimeZone;
 use nemesis::fault::node::EndStatus;
 
 use super::exceptions::{CHAINS, TRACEBACK};
-use super::log_line::{Severity, severity, template};
-use super::logs::stamp_in;
+use super::excerpt::stamp_in;
+use super::line::{Severity, severity, template};
 
 /// Substrings that mark a line as an error even if it has no log level.
 pub(crate) const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];

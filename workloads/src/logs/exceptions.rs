@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use super::escape::shortened;
-use super::log_line::{severity, template};
+use super::line::{severity, template};
+use crate::analysis::shortened;
 
 /// How runtimes report that an exception or a panic has ended a thread or a task.
 const UNCAUGHT: [&str; 8] = [

@@ -87,7 +87,7 @@ impl LogExcerpt {
 }
 
 /// The lines of a log as plain text, each with the offset of its end.
-pub(super) fn lines(
+pub(crate) fn lines(
     mut log: impl Read + Seek,
 ) -> io::Result<impl Iterator<Item = io::Result<(u64, String)>>> {
     let length = log.seek(SeekFrom::End(0))?;
@@ -106,7 +106,7 @@ pub(super) fn lines(
 }
 
 /// The time of a line, in `zone` unless it names another.
-pub(super) fn stamp_in(line: &str, zone: &TimeZone) -> Option<Timestamp> {
+pub(crate) fn stamp_in(line: &str, zone: &TimeZone) -> Option<Timestamp> {
     stamp(line).or_else(|| local_stamp(line, zone))
 }
 

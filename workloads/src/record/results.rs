@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
-use crate::finding::{self, Signature};
+use crate::finding;
 pub(crate) use crate::verdict::Validity;
 use crate::verdict::situation::{self, Situations};
 use crate::verdict::{Assessment, Doubt, DoubtKind};
@@ -179,9 +179,10 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
             return self.findings.clone();
         }
         let name = self.anomaly().unwrap_or_else(|| "violation".to_owned());
-        let mut only = finding::Finding::from(Signature::new(&name));
-        only.circumstances.between_s = self.violation.as_ref().map(|it| (it.at_s, it.at_s));
-        vec![only]
+        vec![finding::Finding::of_old_results(
+            &name,
+            self.violation.as_ref().map(|it| it.at_s),
+        )]
     }
 
     /// Returns the run's findings, and its doubts (the reasons why it is inconclusive). Older results store only the

@@ -8,22 +8,27 @@ use serde_json::Value;
 use super::escape::shortened;
 use super::scale::seconds;
 use super::{Details, FaultSpan, ReportInput, Role, life, log_leads};
-use crate::analysis::{DEPENDENCIES, Diagnosis, OPERATORS, OWN_NODES};
+use crate::analysis::{DEPENDENCIES, OPERATORS, OWN_NODES};
+use crate::explain::Diagnosis;
 
-/// The maximum number of faults listed, apart from the blamed one, and of new leaders.
+/// The maximum number of faults described, apart from those with a lasting effect, and of new leaders.
 const MOST_FAULTS: usize = 6;
 /// The maximum number of log lines quoted.
 const LOG_LINES: usize = 4;
 
 /// The faults from the first of a proof's `moments` to the last or, if there was none, the last one before. Of too many,
-/// those are kept that were active at a moment, and then those that directly follow one.
+/// those are described that were active at a moment, directly follow one, or have a lasting effect. The others are counted
+/// by kind.
 pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<&Diagnosis>) -> Vec<String> {
     let Some((&from, &to)) = moments.iter().min().zip(moments.iter().max()) else {
         return Vec::new();
     };
-    let blamed = diagnosis
-        .and_then(|it| it.fault.as_ref())
-        .map(|it| Nanos(it.from_ns));
+    let lasting = Vec::from_iter(
+        diagnosis
+            .iter()
+            .flat_map(|it| &it.lasting_faults)
+            .map(|it| Nanos(it.from_ns)),
+    );
     let injected = || faults.iter().filter(|it| it.was_injected());
     let active = Vec::from_iter(injected().filter(|it| it.touches(from, to)));
     if active.is_empty() {
@@ -45,18 +50,16 @@ pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<
         )
     });
     places.truncate(MOST_FAULTS);
-    places.extend(active.iter().position(|it| Some(it.from) == blamed));
-    let mut lines = Vec::from_iter(
-        BTreeSet::from_iter(places)
-            .into_iter()
-            .map(|place| described(active[place])),
-    );
-    if lines.len() < active.len() {
-        lines.push(format!(
-            "{} more, which report.html shows",
-            active.len() - lines.len()
-        ));
+    let (mut lines, mut others) = (Vec::new(), BTreeMap::<&str, usize>::new());
+    for (place, fault) in active.iter().enumerate() {
+        if places.contains(&place) || lasting.contains(&fault.from) {
+            lines.push(described(fault));
+        } else {
+            *others.entry(&fault.kind).or_default() += 1;
+        }
     }
+    let others = Vec::from_iter(others.iter().map(|(kind, count)| format!("{count} {kind}")));
+    lines.extend((!others.is_empty()).then(|| format!("and between these: {}", others.join(", "))));
     lines
 }
 

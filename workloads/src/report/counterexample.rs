@@ -5,7 +5,7 @@ use checker::{Anomaly, CoreOperation, Counterexample, Verdict};
 
 use super::ReportInput;
 use super::escape::shortened;
-use crate::analysis::Diagnosis;
+use crate::explain::Diagnosis;
 
 /// The counterexample, if the verdict has one.
 pub(super) fn counterexample<'a>(input: &ReportInput<'a>) -> Option<&'a Counterexample> {

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::exhibits::Exhibits;
-use super::log_digest::LogDigest;
 use super::onset::OnsetDetails;
-use crate::analysis::exercise::DumpCheck;
-use crate::analysis::{Diagnosis, Incident};
+use crate::explain::Diagnosis;
+use crate::judge::DumpCheck;
+use crate::judge::Incident;
+use crate::logs::digest::LogDigest;
 use crate::verdict::Assessment;
 
 #[derive(Debug, Default)]
@@ -38,15 +39,4 @@ pub(crate) struct FollowUp {
     pub(crate) replay: Option<String>,
     /// The command that runs the experiments.
     pub(crate) reduce: Option<String>,
-}
-
-impl Details {
-    /// What to quote of a crashed node's log: the line that gives the reason, or else the last of `tail`.
-    pub(crate) fn crash_quote(&self, node: &str, tail: &[String]) -> Option<String> {
-        let fatal = self.logs.get(node).and_then(|log| log.fatal.as_ref());
-        match fatal {
-            Some(line) => Some(format!("it logged: {line}")),
-            None => Some(format!("last log line: {}", tail.last()?)),
-        }
-    }
 }

@@ -4,6 +4,8 @@
 
 use std::fmt::{self, Display, Write};
 
+pub(super) use crate::analysis::shortened;
+
 /// Displays a value escaped for HTML and XML, in both text and quoted attributes.
 ///
 /// Control characters, which XML forbids even as references, become their Unicode pictures (U+0000 is `␀`), so
@@ -90,14 +92,6 @@ pub(super) fn script_json(value: &serde_json::Value) -> String {
         .replace('<', "\\u003c")
         .replace('\u{2028}', "\\u2028")
         .replace('\u{2029}', "\\u2029")
-}
-
-/// At most `most` characters, with an ellipsis for what was cut.
-pub(super) fn shortened(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
-        None => text.to_owned(),
-        Some(_) => text.chars().take(most.saturating_sub(1)).chain(['…']).collect(),
-    }
 }
 
 #[cfg(test)]

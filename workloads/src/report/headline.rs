@@ -9,16 +9,18 @@ use std::collections::BTreeSet;
 use checker::broker::BrokerAnomaly;
 use checker::history::Nanos;
 use checker::transactions::{AnomalyKind, Evidence, Shape};
-use checker::{Analysis, Anomaly, Asked, Counterexample, Limit, Verdict};
+use checker::{Analysis, Anomaly, Asked, Counterexample, Verdict};
 
 use super::counterexample::{Look, ProofOperation, counterexample, moments, shown};
 use super::escape::shortened;
 use super::promise::{OF_DUMPS, kept, promise};
-use super::scale::{clock, duration, seconds};
+use super::scale::{duration, seconds};
 use super::{AnomalyRecord, Details, FollowUp, ReportInput, RunOutcome, context, count, life};
 use crate::analysis::consistency::Consistency;
-use crate::analysis::exercise::DumpCheck;
-use crate::analysis::{Conduct, Coverage, Diagnosis, Violated};
+use crate::analysis::{Conduct, Coverage, Violated};
+use crate::explain::Diagnosis;
+use crate::judge::DumpCheck;
+use crate::judge::{NOT_CHECKED, gave_up};
 use crate::verdict::Grade;
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
@@ -103,22 +105,17 @@ impl Brief {
         brief
     }
 
-    /// Adds the cause and its evidence, if a cause was established. If there is no evidence for a cause, lists instead
-    /// the files that lost data in a power failure, since they may explain the violation.
+    /// Adds the cause and its evidence, if a cause was established.
     fn cause(&mut self, input: &ReportInput<'_>, details: &Details) {
         let diagnosis = details.diagnosis.as_ref();
         // Omit the cause if it only repeats a diagnosis that could not determine one.
         let cause = (input.run.cause.iter()).filter(|_| diagnosis.is_none_or(Diagnosis::has_cause));
         self.add("Cause", cause.map(|it| it.sentence.clone()));
         let Some(diagnosis) = diagnosis else { return };
-        match diagnosis.proof_of_cause() {
-            Some(fact) => self.add("Because", [shortened(fact, 600)]),
-            None if life::has_timeline(details) => {}
-            None => self.add(
-                "Lost in the power failure",
-                diagnosis.files.iter().map(|it| shortened(&it.sentence(), 600)),
-            ),
-        }
+        self.add(
+            "Because",
+            diagnosis.proof_of_cause().map(|fact| shortened(fact, 600)),
+        );
         self.add("Hint", diagnosis.hint.clone());
     }
 
@@ -401,9 +398,6 @@ impl Brief {
     }
 }
 
-/// The headline of a run without an analysis.
-pub(super) const NOT_CHECKED: &str = "The history could not be checked";
-
 /// What a user's own workload said of a violation: the message of an invariant, or the reason of a model with the
 /// operation that it rejected. The checker puts the latter in a sentence that also repeats the counterexample.
 fn own_words(found: &Counterexample) -> Option<String> {
@@ -542,39 +536,6 @@ fn facts(operations: &[ProofOperation], details: &Details, transactions: bool) -
         }
     };
     listed().map(fact).collect()
-}
-
-/// Why the checker has no verdict: a headline and, if there is more to say, an explanation.
-pub(super) fn gave_up(limit: &Limit) -> (&'static str, Option<String>) {
-    let (headline, what, advice, stand) = match limit {
-        Limit::Time { allowed, stand } => (
-            "The checker ran out of time",
-            format!("stopped after {}", clock(allowed.as_nanos() as u64)),
-            ". Run `workloads analyze` with a larger --check-limit",
-            stand,
-        ),
-        Limit::Memory { allowed, stand } => (
-            "The checker ran out of memory",
-            format!("stopped at {} MiB", allowed >> 20),
-            "",
-            stand,
-        ),
-        Limit::ModelPanicked { message, stand } => (
-            "The checker's model failed",
-            format!("it panicked ({message})"),
-            "",
-            stand,
-        ),
-        Limit::NoEvidence { why } => return ("The history has too little to check", Some(why.clone())),
-        Limit::GivenUp { why } => return ("The checker gave up", Some(why.clone())),
-        Limit::Stopped => return ("The check was interrupted", None),
-    };
-    let on_key = stand
-        .key
-        .as_ref()
-        .map_or_else(String::new, |key| format!(" on key {key}"));
-    let progress = format!("{} of {} completed operations{on_key}", stand.explained, stand.of);
-    (headline, Some(format!("{what}, with {progress} ordered{advice}")))
 }
 
 /// Capitalises the first letter.

@@ -2,12 +2,14 @@
 
 use std::fmt::Write;
 
+use super::ReportInput;
 use super::counterexample::counterexample;
 use super::escape::Escaped;
 use super::headline::Brief;
 use super::promise::promise;
-use super::{ReportInput, undecided};
-use crate::analysis::{Coverage, anomaly_name};
+use crate::analysis::Coverage;
+use crate::judge::failure::anomaly_name;
+use crate::judge::undecided;
 use crate::verdict::Grade;
 
 /// The run as a JUnit test suite. It has one case for the verdict, one for each kind of anomaly found outside the

@@ -8,7 +8,7 @@ use super::escape::{Escaped, shortened};
 use super::exhibits::Captured;
 use super::scale::seconds;
 use super::{Details, ReportInput};
-use crate::analysis::life::{Event, EventKind, Life};
+use crate::explain::life::{Event, EventKind, Life};
 use crate::record::traffic::DIAGRAM;
 
 pub(super) const LABEL: &str = "Life of the write";

@@ -7,9 +7,9 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::counterexample::reach;
-use super::log_digest::reached;
-use super::logs::{lines, stamp_in};
 use super::subject::Subject;
+use crate::logs::digest::reached;
+use crate::logs::excerpt::{lines, stamp_in};
 
 /// How long before a proof a change of leader is of interest, in nanoseconds.
 const BEFORE_NS: u64 = 5_000_000_000;

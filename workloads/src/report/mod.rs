@@ -4,8 +4,8 @@
 //! the counterexample, charts, node logs and settings. It is one self-contained file, so it can be mailed, attached to
 //! a build, and opened from `file://`.
 //!
-//! Every report is a pure function from a [`ReportInput`] to text, and reads no files or clocks. The exceptions are
-//! [`LogExcerpt::read`], `LogDigest::read` and `LogLead::read`, which extract lines from a possibly large log.
+//! Every report is a pure function from a [`ReportInput`] to text, and reads no files or clocks. The exception is
+//! `LogLead::read`, which extracts lines from a possibly large log.
 //!
 //! Invariants:
 //! - All text from the system under test, a node or the user passes through `escape` before it reaches a page.
@@ -19,7 +19,6 @@ mod counterexample;
 mod details;
 pub(crate) mod diagram;
 mod escape;
-mod exceptions;
 mod exhibits;
 mod figures;
 mod headline;
@@ -27,11 +26,7 @@ mod html;
 mod junit;
 mod lanes;
 mod life;
-mod log_digest;
-mod log_ending;
 mod log_leads;
-mod log_line;
-mod logs;
 mod node_lanes;
 mod onset;
 mod promise;
@@ -51,11 +46,12 @@ mod samples;
 #[cfg(test)]
 mod tests;
 
+use checker::Analysis;
 use checker::history::{History, Nanos};
-use checker::{Analysis, Verdict};
 
 use crate::analysis::{Availability, Cause};
-use crate::verdict::{Assessment, Doubt, DoubtKind, Validity};
+use crate::logs::LogExcerpt;
+use crate::verdict::{Assessment, Validity};
 
 pub(crate) use crate::analysis::AnomalyRecord;
 pub(crate) use crate::analysis::{count, percent};
@@ -66,10 +62,7 @@ pub(crate) use figures::{Figure, Figures, figures};
 pub(crate) use headline::Brief;
 pub(crate) use html::{html, plot};
 pub(crate) use junit::{junit, junit_of_one};
-pub(crate) use log_digest::{LogDigest, Moments};
-pub(crate) use log_ending::{FAILURES, SURVIVED, log_ending};
 pub(crate) use log_leads::LogLead;
-pub(crate) use logs::LogExcerpt;
 pub(crate) use onset::OnsetDetails;
 pub(crate) use shell::{STYLE, document, hash_source};
 pub(crate) use subject::Subject;
@@ -251,19 +244,6 @@ impl ReportInput<'_> {
         let operations = self.history.operations().filter(|operation| operation.f() == f);
         series::Series::of(operations.map(sample), number as usize, whole.end, whole.end)
     }
-}
-
-/// Why the run is inconclusive, if the checker reached no verdict.
-pub(crate) fn undecided(analysis: Option<&Analysis>) -> Option<Doubt> {
-    let message = match analysis.map(|analysis| &analysis.verdict) {
-        Some(Verdict::Linearizable(_) | Verdict::Illegal(_)) => return None,
-        Some(Verdict::Unknown(limit)) => match headline::gave_up(limit) {
-            (headline, Some(explanation)) => format!("{headline}: {explanation}"),
-            (headline, None) => headline.to_owned(),
-        },
-        None => headline::NOT_CHECKED.to_owned(),
-    };
-    Some(DoubtKind::CheckUndecided.because(message))
 }
 
 impl RunOutcome {

@@ -8,7 +8,7 @@ use checker::history::{Header, Nanos};
 use jiff::tz::TimeZone;
 
 use super::escape::{Escaped, shortened};
-use super::logs::{lines, stamp_in};
+use crate::logs::excerpt::{lines, stamp_in};
 use crate::simulation::{DISK_CALLS, Onset};
 
 /// The most lines that are shown of each file.

@@ -10,8 +10,11 @@ use checker::{
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::analysis::{Availability, Baseline, Cause, Conduct, Coverage, anomaly_name, diagnose, incidents};
+use crate::analysis::{Availability, Cause, Conduct, Coverage};
+use crate::explain::Diagnosis;
 use crate::finding::Signature;
+use crate::judge::failure::{Failure, anomaly_name};
+use crate::judge::{Baseline, incidents};
 use crate::verdict::{Assessment, DoubtKind};
 
 use super::{
@@ -478,9 +481,12 @@ impl ReportInput<'_> {
         let findings = violation
             .iter()
             .chain(anomalies)
-            .map(|it| Signature::new(it).into());
+            .map(|it| crate::finding::Finding::new(Signature::new(it)));
         let doubts = self.run.doubts.iter().map(|it| DoubtKind::Legacy.because(it));
-        Assessment::new(findings.collect(), doubts.chain(super::undecided(self.analysis)))
+        Assessment::new(
+            findings.collect(),
+            doubts.chain(crate::judge::undecided(self.analysis)),
+        )
     }
 }
 
@@ -490,21 +496,26 @@ impl Details {
         let (history, run) = (input.history, input.run);
         let analysis = input.analysis.filter(|_| run.cause.is_some());
         let diagnose = |it: &Analysis| {
-            diagnose(
-                history,
-                Some(&it.verdict),
-                &Conduct::of(history),
-                &run.anomalies,
-                &[],
-            )
+            let conduct = Conduct::of(history);
+            let timeline = crate::analysis::Timeline::of(history, &conduct);
+            let failure = Failure::of(history, Some(&it.verdict), &conduct, &timeline, &run.anomalies)?;
+            Some(Diagnosis::of(&failure))
         };
         let last_log_line = |name: &str| {
             let node = run.nodes.iter().find(|node| node.name == name)?;
-            Self::default().crash_quote(name, &node.log.tail)
+            Some(format!("last log line: {}", node.log.tail.last()?))
         };
         let (conduct, coverage) = (Conduct::of(history), Coverage::of(history));
         Self {
-            incidents: incidents(history, &conduct, &coverage, Baseline::SameRequest, last_log_line).0,
+            incidents: incidents(
+                history,
+                &conduct,
+                &coverage,
+                Baseline::SameRequest,
+                Vec::new(),
+                last_log_line,
+            )
+            .0,
             diagnosis: analysis.and_then(diagnose),
             assessment: input.assessment(),
             ..Self::default()

@@ -5,11 +5,11 @@ use std::fmt::Write;
 use super::charts::share_bar;
 use super::details::Details;
 use super::escape::{Escaped, shortened};
-use super::log_digest::LogDigest;
 use super::scale::{clock, duration, seconds};
 use super::series::{Group, Series};
 use super::{LogExcerpt, NodeReport, ReportInput, RunOutcome, count, percent};
 use crate::analysis::disk_losses;
+use crate::logs::digest::LogDigest;
 
 /// Longer texts in the table of faults are folded.
 const FOLDED_BEYOND: usize = 160;

@@ -6,7 +6,7 @@ use checker::history::{Nanos, Operation, Value};
 
 use super::ReportInput;
 use super::counterexample::{Look, ProofOperation, counterexample, shown};
-use crate::analysis::Diagnosis;
+use crate::explain::Diagnosis;
 use crate::record::responses::Invoked;
 
 /// The most keys, and the most values, that are searched for.

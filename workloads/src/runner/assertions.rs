@@ -17,8 +17,9 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use crate::analysis::{Assertion, Note, is_about_io};
+use crate::analysis::{Assertion, Note};
 use crate::cluster::assertion_files;
+use crate::judge::is_about_io;
 use crate::record::recorder::Recorder;
 use crate::secrets::redact;
 use crate::simulation::idle;

@@ -14,9 +14,9 @@ use checker::history::Nanos;
 use nemesis::backend::lab::{Lab, TappedPacket};
 use parking_lot::Mutex;
 
+use super::Run;
 use super::recording::Recording;
 use super::signals::Signals;
-use super::{Run, node_logs};
 use crate::record::recorder::Recorder;
 use crate::record::redacted::write_report;
 use crate::record::responses;
@@ -146,7 +146,7 @@ pub(super) fn exhibits(
         let clock = (input.run.started.parse().ok(), log_zone(dir));
         for node in &input.run.nodes {
             if let Ok(log) = File::open(dir.join(&node.log_path)) {
-                let sizes = node_logs::sizes(&dir.join(&node.name));
+                let sizes = crate::logs::sizes(&dir.join(&node.name));
                 exhibits
                     .leads
                     .extend(LogLead::read(&node.name, log, &clock, &sizes, &subject));

@@ -13,16 +13,14 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use serde::{Deserialize, Serialize};
 
 use super::signals::Signals;
 use crate::cluster::kubernetes::Link;
 use crate::config::Settings;
-use crate::finding::{Blamed, Contrast, Contrasts, Control, KnownBug, Trigger};
+use crate::finding::{Blamed, Contrast, Contrasts, Control};
+use crate::judge::Request;
 use crate::record::folder::{link, link_names, write_whole};
 use crate::simulation::guest;
-use crate::verdict::situation::Situations;
-use crate::verdict::{Assessment, DoubtKind};
 
 /// The helper's subcommand.
 pub(crate) const HELPER: &str = "control";
@@ -31,21 +29,6 @@ pub(crate) const HELPER: &str = "control";
 static CONNECTION: OnceLock<Option<UnixStream>> = OnceLock::new();
 /// The folder of the control, if that found a new bug.
 static FAILED: OnceLock<PathBuf> = OnceLock::new();
-
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Request {
-    Contrast { folder: PathBuf, blamed: Blamed },
-    KnownBug(KnownBugRequest),
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct KnownBugRequest {
-    pub(crate) folder: PathBuf,
-    pub(crate) trigger: Trigger,
-    /// Whether the run was conclusive, so that its `plan.json` has all the faults.
-    pub(crate) is_complete: bool,
-    pub(crate) reached: Situations,
-}
 
 /// Performs the one run of a `workloads` process, and its control if it needs one.
 pub(crate) fn run(config: &Settings, skips_control: bool) -> Result<u8> {
@@ -95,75 +78,27 @@ fn ask(mut helper: &UnixStream, request: &Request, mut signals: Option<&Signals>
     Ok(())
 }
 
-/// The outcome of the control of the run in `dir` that leaves out what is `blamed`. A run that has just ended performs
-/// that control now.
-pub(super) fn contrast(dir: &Path, blamed: Blamed, signals: Option<&Signals>) -> Option<Contrast> {
-    let folder = dir.to_owned();
-    // After an error there is no outcome, and so no finding and no pass.
-    let _ = match CONNECTION
-        .get()
-        .filter(|_| signals.and_then(Signals::came).is_none())
-    {
-        Some(Some(helper)) => ask(helper, &Request::Contrast { folder, blamed }, signals),
-        Some(None) => save_contrast(dir, blamed, Contrast::Skipped),
-        None => Ok(()),
-    };
-    Contrasts::read(dir).of(blamed).take()
-}
-
 pub(crate) fn save_contrast(dir: &Path, blamed: Blamed, contrast: Contrast) -> Result<()> {
     let mut all = Contrasts::read(dir);
     *all.of(blamed) = Some(contrast);
     write_whole(&dir.join(Contrasts::FILE), &serde_json::to_vec_pretty(&all)?)
 }
 
-/// If all `findings` are known and one of them has a trigger, the control decides whether the run passes.
-pub(super) fn apply(
-    dir: &Path,
-    known: &[KnownBug],
-    reached: &Situations,
-    signals: Option<&Signals>,
-    assessment: &mut Assessment,
-) {
-    let findings = &assessment.findings;
-    let triggered =
-        (findings.iter().enumerate()).find_map(|(place, it)| Some((place, Trigger::of(it, known)?)));
-    let Some((place, trigger)) = triggered.filter(|_| findings.iter().all(|it| it.known.is_some())) else {
-        return;
-    };
-    let request = KnownBugRequest {
-        folder: dir.to_owned(),
-        trigger,
-        is_complete: assessment.doubts().is_empty(),
-        reached: reached.clone(),
-    };
-    // After an error there is no `control.json`, and so no pass.
-    let _ = match CONNECTION
+/// Performs a control that the judge asks for, and saves its outcome. Returns whether there may be a new outcome. There is
+/// none if the run is only analyzed, and after a signal.
+pub(super) fn perform(dir: &Path, request: &Request, signals: Option<&Signals>) -> bool {
+    let connection = CONNECTION
         .get()
-        .filter(|_| signals.and_then(Signals::came).is_none())
-    {
-        Some(Some(helper)) => ask(helper, &Request::KnownBug(request), signals),
-        Some(None) => save(dir, &Control::Skipped),
-        None => Ok(()),
+        .filter(|_| signals.and_then(Signals::came).is_none());
+    // After an error there is no outcome, and so no pass.
+    let _ = match (connection, request) {
+        (Some(Some(helper)), _) => ask(helper, request, signals),
+        (Some(None), Request::Contrast { blamed, .. }) => save_contrast(dir, *blamed, Contrast::Skipped),
+        (Some(None), Request::KnownBug(_)) => save(dir, &Control::Skipped),
+        (None, _) => return false,
     };
-    match Control::read(dir) {
-        Some(Control::Passed { evidence, not_checked }) => {
-            assessment.resolve_by_control();
-            let finding = &mut assessment.findings[place];
-            finding.evidence.extend(evidence);
-            finding.not_checked = not_checked;
-        }
-        Some(Control::Failed { finding, .. }) => {
-            assessment.findings.push(*finding);
-            let _ = Control::failed_run(dir).map(|folder| FAILED.set(folder));
-        }
-        Some(Control::Inconclusive { reason }) => assessment.add_doubts([DoubtKind::ControlMissing.because(reason)]),
-        Some(Control::Skipped) => {}
-        None => assessment.add_doubts([DoubtKind::ControlMissing.because(
-            "the known bug may hide another, and no control run without its trigger has finished. Repeat the run with \
-             `workloads run`",
-        )]),
-    }
+    let _ = Control::failed_run(dir).map(|folder| FAILED.set(folder));
+    true
 }
 
 pub(crate) fn save(dir: &Path, control: &Control) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Repeats the final reads of an eventually consistent system until its replicas agree, or their time is up.
+//! Repeats the final reads of a system whose reads may be stale, until they show what it promises or its time is up.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,22 +7,23 @@ use std::time::Duration;
 use anyhow::Result;
 use checker::CheckOptions;
 use checker::history::{History, Nanos, Value};
-use checker::{Eventual, check_convergence};
+use checker::{check_convergence, keys_with_losses};
 use tokio::sync::watch;
 
 use super::workers::Workers;
 use super::{FINAL_READS, READ_AGAIN};
+use crate::analysis::consistency::Consistency;
 use crate::generator::{FinalReads, Invocation};
 
 /// The shortest pause between two rounds. Pauses grow with the wait, to keep the history short.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Continues after a first round of `reads`. The replicas' time began at `healed`.
+/// Continues after a first round of `reads`. The system's time, `within`, began at `healed`.
 pub(super) async fn await_agreement(
     workers: &mut Workers,
     reads: impl Fn(usize) -> Vec<Invocation>,
     history: &Path,
-    promise: Eventual,
+    (promise, within): (Consistency, Duration),
     healed: Nanos,
 ) -> Result<()> {
     let (recorder, (_running, never)) = (workers.recorder.clone(), watch::channel(false));
@@ -33,7 +34,7 @@ pub(super) async fn await_agreement(
         let path = history.to_owned();
         let pending = tokio::task::spawn_blocking(move || pending_keys(&path, promise)).await??;
         // Replicas that exchange their values between two reads seem to agree, so all keys are read once more.
-        if has_agreed && pending.is_empty() {
+        if (has_agreed || promise == Consistency::Durable) && pending.is_empty() {
             return Ok(());
         }
         has_agreed = pending.is_empty();
@@ -42,8 +43,8 @@ pub(super) async fn await_agreement(
         } else {
             PAUSE.max(waited() / 4)
         };
-        tokio::time::sleep(pause.min(promise.within.saturating_sub(waited()))).await;
-        let (is_last, now) = (waited() >= promise.within, recorder.now());
+        tokio::time::sleep(pause.min(within.saturating_sub(waited()))).await;
+        let (is_last, now) = (waited() >= within, recorder.now());
         let due = |node| {
             let mut reads = reads(node);
             reads.retain(|read| has_agreed || pending.contains(&Value::from(read.key.as_str())));
@@ -58,7 +59,12 @@ pub(super) async fn await_agreement(
     }
 }
 
-fn pending_keys(history: &Path, promise: Eventual) -> Result<BTreeSet<Value>> {
+fn pending_keys(history: &Path, promise: Consistency) -> Result<BTreeSet<Value>> {
     let history = History::open(history, &Default::default())?;
-    Ok(check_convergence(&history, &CheckOptions::default(), promise)?.pending)
+    Ok(match promise {
+        Consistency::Eventual(promise) => {
+            check_convergence(&history, &CheckOptions::default(), promise)?.pending
+        }
+        _ => keys_with_losses(&history, &CheckOptions::default())?,
+    })
 }

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use super::Run;
 use super::recording::Recording;
-use crate::analysis::Diagnosis;
-use crate::analysis::life::Life;
+use crate::explain::Diagnosis;
+use crate::explain::life::Life;
 use crate::record::disks::{self, DiskEvent, DiskRecord, Period};
 use crate::record::recorder::Recorder;
 use crate::record::ring::Ring;

@@ -9,7 +9,7 @@ use nemesis::fault::node::EndStatus;
 use nemesis::os::node_log::RESTART_LINE;
 
 use crate::finding::{Death, EARLIER_ERROR, with_reasons_joined};
-use crate::report::{FAILURES, LogDigest, LogExcerpt, Moments, SURVIVED, log_ending};
+use crate::logs::{FAILURES, LogDigest, LogExcerpt, Moments, SURVIVED, log_ending};
 use crate::secrets::redact;
 
 /// How much of the end of a log is read: enough for a dump of all threads.

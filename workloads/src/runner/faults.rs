@@ -4,15 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use checker::history::Nanos;
+use nemesis::backend::lab::Lab;
+use nemesis::fault::effect::ProcessChange;
 use nemesis::{FaultId, Nemesis, NodeId, Record, is_forced_stop};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::exit_log::ExitLog;
 use super::progress::Live;
+use crate::analysis::events::LAST_CALLS;
 use crate::analysis::{DiskLoss, Note};
 use crate::cluster::Member;
 use crate::record::recorder::Recorder;
+use crate::secrets::redact;
+
+/// How many file calls of a killed node the history keeps.
+const CALLS_BEFORE_A_KILL: usize = 4;
 
 /// Records what the nemesis does, whether the schedule or a user of the `nemesis` command requested it.
 #[derive(Clone)]
@@ -56,14 +63,15 @@ impl Watch {
     }
 
     /// Subscribes to the records and disk losses of `nemesis`.
-    pub(super) fn over(&self, nemesis: &mut Nemesis, members: &[Member]) {
+    pub(super) fn over(&self, nemesis: &mut Nemesis, members: &[Member], lab: Option<Lab>) {
+        lab.iter().for_each(Lab::log_disk_calls);
         let members = members.to_vec();
         let log_of =
             move |node: &NodeId| ExitLog::read(members.iter().find(|it| it.id == *node)?.log.as_ref()?);
         let read = log_of.clone();
         nemesis.detect_panics(move |node, status| read(node).is_some_and(|log| log.has_panicked(status)));
         let watch = self.clone();
-        nemesis.observe(move |record| watch.notice(record, &log_of));
+        nemesis.observe(move |record| watch.notice(record, &log_of, lab.as_ref()));
         let recorder = self.recorder.clone();
         nemesis.observe_losses(move |node, files, unmodelled| {
             let loss = DiskLoss::new(node, files, unmodelled, recorder.instant(Nanos(0)));
@@ -71,13 +79,25 @@ impl Watch {
         });
     }
 
-    fn notice(&self, record: &Record, log_of: impl Fn(&NodeId) -> Option<ExitLog>) {
+    fn notice(&self, record: &Record, log_of: impl Fn(&NodeId) -> Option<ExitLog>, lab: Option<&Lab>) {
         let mut value = serde_json::to_value(record).expect("a record is plain data");
         if let Record::Crashed { node, status } = record
             && let Some(log) = log_of(node)
         {
             value["quote"] = log.quote_for(*status).into();
             value["death"] = serde_json::json!(log.death(*status));
+        }
+        if let (Record::Applied(applied), Some(lab)) = (record, lab) {
+            for (node, _) in applied
+                .effect
+                .processes
+                .iter()
+                .filter(|(_, it)| **it != ProcessChange::Pause)
+            {
+                if let Some(calls) = lab.last_disk_calls(node, CALLS_BEFORE_A_KILL) {
+                    value[LAST_CALLS][node.as_str()] = calls.iter().map(|it| redact(it)).collect();
+                }
+            }
         }
         let f = match record {
             Record::Applied(applied) => applied.fault.kind.name(),

@@ -5,42 +5,26 @@ use std::fs;
 use std::path::Path;
 
 use nemesis::FaultPlan;
+use nemesis::plan::FaultStep;
 
-use crate::analysis::{Diagnosis, FaultRecord};
 use crate::config::command_on;
-use crate::finding::{Control, Finding, KnownBug, fault_kind, principal, unseen_in_run};
+use crate::explain::Diagnosis;
+use crate::finding::{Control, Finding, KnownBug, Signature, fault_kind, principal, unseen_in_run};
+use crate::judge::failure::Failure;
 use crate::report::FollowUp;
 
-/// Adds what `reduce` has found out about the run in `dir`.
+/// Adds what `reduce` has found out about the run in `dir`, whose main `failure` it has given the signature `reduced`.
 pub(super) fn add_experiments(
     dir: &Path,
-    findings: &mut [Finding],
+    reduced: &Signature,
+    failure: &Failure<'_>,
     diagnosis: &mut Diagnosis,
-    faults: &[FaultRecord],
 ) {
-    let Some(explained) = Finding::explained(dir) else {
-        return;
-    };
-    let symptom = explained.all_symptoms().remove(0);
-    let is_it = |finding: &Finding| finding.known == explained.known && finding.fits(&symptom);
-    let Some(place) = findings.iter().position(is_it) else {
-        return;
-    };
+    let Some(needs) = &reduced.needs else { return };
     let plan = fs::read_to_string(dir.join("reduced/plan.json")).unwrap_or_default();
-    // The diagnosis is about the first finding. It may rely on the plan only if each of its faults is needed.
-    if let (0, Ok(plan), Some(needs)) = (place, FaultPlan::from_json(&plan), &explained.signature.needs)
-        && plan
-            .steps
-            .iter()
-            .all(|step| needs.contains(fault_kind(&step.fault.label())))
-    {
-        diagnosis.narrow(needs, explained.signature.file.as_deref());
-    }
-    if let (0, Some(needs)) = (place, &explained.signature.needs) {
-        diagnosis.keep_in_view(needs, faults);
-    }
-    let finding = &mut findings[place];
-    (finding.signature, finding.evidence) = (explained.signature, explained.evidence);
+    let is_needed = |step: &FaultStep| needs.contains(fault_kind(&step.fault.label()));
+    let without_others = FaultPlan::from_json(&plan).is_ok_and(|plan| plan.steps.iter().all(is_needed));
+    diagnosis.add_experiments(failure, (needs, reduced.file.as_deref()), without_others);
 }
 
 pub(super) fn of(dir: &Path, findings: &[Finding], known: &[KnownBug], doubts: &[String]) -> FollowUp {

@@ -3,15 +3,15 @@
 use checker::broker::QueuePromise;
 use checker::history::Header;
 
-use super::analyze::{self, RunMetadata};
-use super::{GREATEST_RATE, Run};
+use super::{GREATEST_RATE, Run, analyze};
 use crate::analysis::consistency::Consistency;
+use crate::analysis::metadata::{RunMetadata, kernel};
 use crate::analysis::{
-    DEPENDENCIES, FATAL_LOG, FEWEST_OPERATIONS, FINAL, HAS_CONTROLS, LOAD, Minimum, OPERATORS, OWN_NODES,
-    Plan, consistency, revision_order, sessions,
+    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, OPERATORS, OWN_NODES, Plan, consistency, sessions,
 };
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::storm;
+use crate::judge::{DIFFERENT_ADDRESSES, FATAL_LOG, HAS_CONTROLS, revision_order};
 use crate::record::notation;
 use crate::system::{Clients, Revisions};
 use crate::workload::AnyWorkload;
@@ -69,7 +69,7 @@ impl Run<'_> {
             header.other.insert(analyze::NOT_TESTED.to_owned(), note.into());
         }
         if self.cluster.has_different_addresses() {
-            (header.other).insert(analyze::DIFFERENT_ADDRESSES.to_owned(), true.into());
+            (header.other).insert(DIFFERENT_ADDRESSES.to_owned(), true.into());
         }
         (header.other).insert(HAS_CONTROLS.to_owned(), config.placement.starts_cluster().into());
         if !config.system.fatal_log.is_empty() {
@@ -105,7 +105,7 @@ impl Run<'_> {
         }
         let mut versions = vec![("ordeal", env!("CARGO_PKG_VERSION").to_owned())];
         versions.extend(self.provisioner.versions());
-        versions.push(("kernel", analyze::kernel()));
+        versions.push(("kernel", kernel()));
         versions.push((
             "processors",
             std::thread::available_parallelism()

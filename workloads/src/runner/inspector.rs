@@ -31,7 +31,7 @@ impl Inspector {
     /// `None` outside a guest. Every simulated run has an inspector, since adding one later would change the run.
     pub(super) fn start(cluster: &Cluster, recorder: &Arc<Recorder>, run: &Path) -> Option<Self> {
         let inspector = guest::is_inside().then(|| Self {
-            lab: cluster.lab().inspect(Lab::log_disk_calls),
+            lab: cluster.lab(),
             nemesis: cluster.nemesis.clone(),
             recorder: recorder.clone(),
             run: run.to_owned(),

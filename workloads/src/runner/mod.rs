@@ -52,7 +52,6 @@ pub(crate) mod signals;
 mod simulated;
 mod steering;
 mod storm;
-mod suspicion;
 mod takeover;
 mod timer;
 mod waiting;

@@ -141,7 +141,11 @@ impl Run<'_> {
         let recorder = Recorder::create(&self.dir.join("history.jsonl"), &header, Some(judge.events))?;
         let recorder = Arc::new(recorder);
         let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
-        faults.over(&mut self.cluster.nemesis.lock(), &self.cluster.members);
+        faults.over(
+            &mut self.cluster.nemesis.lock(),
+            &self.cluster.members,
+            self.cluster.lab(),
+        );
         let nodes = self.cluster.members.iter().map(|member| member.id.to_string());
         let snapshot_log = self.config.system.snapshot_log.clone();
         Ok(Recording {

@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn stall_that_lasted_a_whole_limit_alone_is_not_repeated() {
-        let mut stall = Finding::from(Signature::new("no-recovery"));
+        let mut stall = Finding::new(Signature::new("no-recovery"));
         stall.circumstances.between_s = Some((10.0, 100.0));
         let run = Assessment::new(vec![stall], []);
         for (alone_after, limit, is_starved, may_collide, expected) in [

@@ -21,7 +21,7 @@ mod tests;
 pub(crate) use doubt::{Doubt, DoubtKind};
 pub(crate) use grade::{Grade, Validity};
 
-use crate::finding::{Contrast, Finding};
+use crate::finding::Finding;
 
 /// What one run or exploration has shown.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -72,31 +72,6 @@ impl Assessment {
             DoubtKind::HiddenByKnownBug => false,
             kind => !(has_stopped && kind.follows_from_a_stop()),
         });
-    }
-
-    /// Keeps the new findings of a run whose nodes had different addresses for each other only if its `control`, which
-    /// had the same addresses everywhere, has found a bug too.
-    pub(crate) fn apply_address_control(&mut self, control: Option<&Contrast>) {
-        let why = match control {
-            Some(Contrast::Skipped) => return,
-            Some(Contrast::Finished { failures, .. }) if !failures.is_empty() => return,
-            Some(Contrast::Finished { folder, .. }) => {
-                format!(
-                    "a control run without that change, and so without link faults, found nothing ({})",
-                    folder.display()
-                )
-            }
-            Some(Contrast::Inconclusive { reason }) => {
-                format!("the control run without that change could not tell: {reason}")
-            }
-            None => "no control run without that change has finished".to_owned(),
-        };
-        self.findings.retain(|it| it.known.is_some());
-        self.add_doubts([DoubtKind::AddressesChanged.because(format!(
-            "to inject link faults, Ordeal gave each node other addresses for its peers, which breaks a correct store \
-             that hashes them; {why}. Write {{advertise}} in `member` and wherever a node names itself, or use the \
-             full lab"
-        ))]);
     }
 
     /// Grades the run. Known bugs do not make it fail, but any doubt still makes it inconclusive.

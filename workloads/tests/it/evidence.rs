@@ -82,3 +82,64 @@ fn signal_from_outside_is_no_crash() {
     let out = exits(folder().path(), &line, 2);
     assert!(out.contains("but not by Ordeal"), "{out}");
 }
+
+#[test]
+fn node_that_obeys_a_signal_with_an_error_code_has_not_crashed() {
+    let line = format!("run --system {JOURNAL}:obedient --nemesis none --time-limit 3s");
+    assert!(exits(folder().path(), &line, 2).contains("but not by Ordeal"));
+}
+
+#[test]
+fn node_that_a_signal_suspends_is_no_stall() {
+    let flags = "--nemesis kill-all --time-limit 4s --recovery 1s..3s --timeout 500ms --seed 1";
+    let out = exits(
+        folder().path(),
+        &format!("run --system {JOURNAL}:frozen {flags}"),
+        2,
+    );
+    assert!(out.contains("was suspended by a signal"), "{out}");
+}
+
+#[test]
+fn store_whose_writes_stop_without_a_fault_does_not_pass() {
+    let line = format!("run --system {JOURNAL}:tired --nemesis none --time-limit 6s --seed 1");
+    assert!(exits(folder().path(), &line, 2).contains("no write succeeded from"));
+}
+
+#[test]
+fn kills_of_one_node_must_see_the_failover_that_is_promised() {
+    let flags = "--nemesis kill-one --fault-duration 1s..2s --time-limit 8s --seed 1";
+    let out = exits(
+        folder().path(),
+        &format!("run --system {JOURNAL}:cluster {flags}"),
+        2,
+    );
+    assert!(out.contains("no node took over"), "{out}");
+}
+
+#[test]
+fn durable_allows_stale_reads_but_no_loss_with_only_get_and_set() {
+    let flags = "--consistency durable --nemesis kill-all --time-limit 5s --seed 1";
+    exits(
+        folder().path(),
+        &format!("run --system {JOURNAL}:lagging {flags}"),
+        0,
+    );
+    let line = format!("run --system {JOURNAL}:buffered {flags} --recovery 300ms..3s");
+    assert!(exits(folder().path(), &line, 1).contains("lost-write"));
+}
+
+#[test]
+fn loss_shows_the_last_file_calls_and_blames_no_file() {
+    let flags = "--nemesis power-failure --time-limit 6s --seed 1";
+    let out = exits(
+        folder().path(),
+        &format!("run --system {JOURNAL}:buffered {flags}"),
+        1,
+    );
+    assert!(!out.contains("Cause:") && !out.contains("Because:"), "{out}");
+    let restart = out
+        .lines()
+        .find(|line| line.contains("its last file calls before that were"));
+    assert!(restart.is_some_and(|line| line.contains("visits")), "{out}");
+}

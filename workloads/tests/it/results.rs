@@ -179,16 +179,18 @@ fn a_crash_after_a_power_failure_names_the_file_and_quotes_the_exception() {
     crate::schema::results(&run.join("results.json")).expect("as the schema says");
     let read = |name: &str| fs::read_to_string(run.join(name)).expect("read");
     let results: Value = serde_json::from_str(&read("results.json")).expect("JSON");
-    assert_eq!(results["diagnosis"]["cause"], "unsynced-data");
+    assert_eq!(results["diagnosis"]["cause"], "cannot-tell");
+    assert_eq!(
+        results["findings"][0]["lost_files"],
+        json!(["meta/epoch", "banner"])
+    );
     let page = read("report.html");
     let (verdict, rest) = page.split_once("</header>").expect("a verdict");
-    assert!(verdict.contains(
-        "<dt>Because</dt><dd>n2: `meta/epoch` was written 0.25 s before the load and never synced"
-    ));
+    assert!(!verdict.contains("Because"));
     assert!(verdict.contains("it logged: FileNotFoundError: meta/epoch") && !verdict.contains("banner"));
     for part in [
         "`banner` was written",
-        "meta/epoch not synced",
+        "`meta/epoch` was written",
         "First errors",
         "Around its last rejoin",
     ] {

@@ -9,6 +9,11 @@ MODE is `sound`, or one of these:
     keeps      refuses its fifth write after a restart, but leaves it in the journal
     unsynced   never syncs
     racy       logs a data race, and lives on
+    tired      fails every write from its 60th on
+    lagging    correct for `durable`, but reads show a write only after 2 s
+    buffered   keeps its writes in the process, and logs each request to a file that it never syncs
+    frozen     is suspended at its fifth write after a restart
+    obedient   gets SIGTERM at its twentieth write, and exits with 1
     stopped    gets SIGTERM at its twentieth write
 """
 
@@ -17,6 +22,7 @@ import os
 import signal
 import sys
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -29,6 +35,7 @@ os.fsync(os.open(FOLDER, os.O_RDONLY))
 values = dict(line.split()[:2] for line in PATH.read_text(errors="replace").splitlines() if line.endswith(" ."))
 lock = threading.Lock()
 writes = 0
+written = {}
 
 
 def write(key, value):
@@ -38,6 +45,18 @@ def write(key, value):
         print("WARNING: DATA RACE\nWrite at 0x1 by goroutine 7:\n  main.put()\n==================", flush=True)
     if MODE == "stopped" and writes == 20:
         os.kill(os.getpid(), signal.SIGTERM)
+    if MODE == "obedient" and writes == 20:
+        print("received SIGTERM, shutting down", flush=True)
+        os._exit(1)
+    if MODE == "frozen" and HAS_RESTARTED and writes == 5:
+        os.kill(os.getpid(), signal.SIGSTOP)
+    if MODE == "tired" and writes >= 60:
+        return 429, "tired"
+    if MODE == "buffered":
+        with Path(FOLDER, "visits").open("a") as visits:
+            print("a client has visited", file=visits)
+        values[key] = value
+        return 200, "saved"
     if MODE == "small" and int(value) > 30:
         return 422, "too large"
     if MODE == "stuck" and HAS_RESTARTED:
@@ -48,6 +67,7 @@ def write(key, value):
     if MODE == "keeps" and HAS_RESTARTED and writes == 5:
         return 409, "not saved"
     values[key] = value
+    written[key] = time.monotonic()
     return 200, "saved"
 
 
@@ -72,7 +92,8 @@ def respond(path):
     with lock:
         if value:
             return write(key, value)
-        return (200, values[key]) if key in values else (404, "absent")
+        is_hidden = MODE == "lagging" and key in written and time.monotonic() < written[key] + 2
+        return (200, values[key]) if key in values and not is_hidden else (404, "absent")
 
 
 class Handler(BaseHTTPRequestHandler):

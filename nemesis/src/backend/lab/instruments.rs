@@ -90,12 +90,23 @@ impl Lab {
         self.each_disk(Disk::log_calls);
     }
 
+    /// The last `count` of those calls of one node, if it has a simulated disk.
+    pub fn last_disk_calls(&self, node: &NodeId, count: usize) -> Option<Vec<String>> {
+        let calls = self
+            .machine(node)
+            .ok()?
+            .with_disk(|disk| disk.logged_calls(count))?;
+        Some(calls.into_iter().map(|(_, call)| call).collect())
+    }
+
     /// Those calls in words, for each node that has a simulated disk.
     pub fn logged_disk_calls(&self) -> Vec<(NodeId, Vec<(Instant, String)>)> {
         let calls = |node: &NodeId| {
             Some((
                 node.clone(),
-                self.machine(node).ok()?.with_disk(Disk::logged_calls)?,
+                self.machine(node)
+                    .ok()?
+                    .with_disk(|disk| disk.logged_calls(usize::MAX))?,
             ))
         };
         self.nodes().iter().filter_map(calls).collect()

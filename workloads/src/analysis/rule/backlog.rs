@@ -17,9 +17,7 @@ use checker::program::{Violation, violations};
 
 use super::edited::{Op, history_of, ops_of};
 use super::settling::unordered;
-use crate::analysis::findings::may_be_known;
 use crate::analysis::operations::mutates;
-use crate::finding::KnownBug;
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
 use crate::workload::OwnWorkload;
@@ -34,7 +32,7 @@ pub(crate) struct Backlog {
     program: Program,
     reads: Vec<&'static str>,
     /// Violations that match these bugs are ignored: a known bug may lose work, and waiting for that work is pointless.
-    known: Vec<KnownBug>,
+    is_known: IsKnown,
     /// When the previous round started, and the values that its reads returned.
     previous: Option<(Nanos, Vec<Value>)>,
     /// The background work of all writes that ended before this time is known to be done.
@@ -78,13 +76,13 @@ fn writes(history: &History) -> impl Iterator<Item = Operation<'_>> {
 
 impl Backlog {
     /// `None` if the workload has no invariants or allows no background work.
-    pub(crate) fn of(workload: &OwnWorkload, known: Vec<KnownBug>) -> Option<Self> {
+    pub(crate) fn of(workload: &OwnWorkload, is_known: IsKnown) -> Option<Self> {
         let may_lag = workload.command.settle.is_none_or(|limit| !limit.0.is_zero());
         (workload.has_invariants && may_lag).then_some(())?;
         Some(Self {
             program: workload.command.start_silently().ok()?,
             reads: workload.reads.to_vec(),
-            known,
+            is_known,
             previous: None,
             confirmed: Nanos(0),
         })
@@ -144,7 +142,7 @@ impl Backlog {
         let ops = ops_of(history);
         let mut messages = |is_kept: &dyn Fn(Operation<'_>) -> bool| {
             let edited = history_of(&as_if_final(history, &ops, &reads, is_kept)).ok()?;
-            let is_new = |it: &Violation| !may_be_known(it, &edited, &self.known);
+            let is_new = |it: &Violation| !(self.is_known)(it, &edited);
             let found = violations(&mut self.program, &edited).ok()?;
             Some(Vec::from_iter(
                 found.into_iter().filter(is_new).map(|it| it.message),
@@ -222,3 +220,6 @@ fn indeterminate(op: &Op, id: usize) -> Op {
     }
     op
 }
+
+/// Whether the user has accepted a violation of the rule as a known bug.
+type IsKnown = Box<dyn Fn(&Violation, &History) -> bool + Send>;

@@ -350,20 +350,22 @@ fn model_rejects_a_lost_repeated_or_reordered_effect() {
 
 #[test]
 fn known_bug_accepts_only_the_violations_with_its_words() {
-    use crate::analysis::{Conduct, diagnose, findings::CheckedRun};
+    use crate::analysis::{Conduct, Timeline};
+    use crate::judge::{failure::Failure, findings::CheckedRun};
     let invariants =
         "def invariants(self, h): return [(it, h[:1]) for it in ['ran twice', 'ran twice', 'lost']]";
     let model = "def step(self, state, op): raise Reject('ran twice')";
     for (methods, expected) in [(invariants, &[true, false][..]), (model, &[true])] {
         let (command, history) = (rule(methods), history(&json!([["w", 1, null], "over"])));
         let (analysis, conduct) = (check(&command, &history), Conduct::of(&history));
+        let timeline = Timeline::of(&history, &conduct);
         let run = CheckedRun {
             history: &history,
             analysis: Some(&analysis),
             conduct: &conduct,
             incidents: &[],
             has_proved_part: false,
-            diagnosis: &diagnose(&history, Some(&analysis.verdict), &conduct, &[], &[])
+            failure: &Failure::of(&history, Some(&analysis.verdict), &conduct, &timeline, &[])
                 .expect("an invalid run"),
             known: &["invariant|no-order: ran twice=reported"
                 .parse()

@@ -7,10 +7,11 @@ use anyhow::{Context, Result};
 use checker::history::History;
 
 use super::Controls;
-use crate::analysis::{Conduct, audit_errors};
+use crate::analysis::Conduct;
 use crate::campaign::Ran;
 use crate::cluster::is_link_fault;
 use crate::finding::{Blamed, Contrast};
+use crate::judge::lasting_errors;
 
 /// The control of a stall sends this multiple of the original's requests. They fall on other keys, so with the same
 /// number it could just miss a limit that one key of the original has reached.
@@ -48,7 +49,7 @@ fn without_faults(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<String>>)>
         (settings.is_stall_control, settings.open_ended, settings.extend_to) = (true, false, None);
     })?;
     let history = ran.folder.as_deref().and_then(|it| history_of(it).ok());
-    Ok((ran, history.as_ref().and_then(audit_errors)))
+    Ok((ran, history.as_ref().and_then(lasting_errors)))
 }
 
 /// Returns the control, and the signatures of its new bugs. Only link faults need the other addresses.

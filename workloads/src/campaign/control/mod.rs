@@ -17,7 +17,8 @@ use super::{Attempts, Executor, Ran, timeout_of};
 use crate::config::schedule::Schedule;
 use crate::config::{RunArgs, Settings};
 use crate::finding::{Contrast, Control};
-use crate::runner::control::{Request, save, save_contrast};
+use crate::judge::Request;
+use crate::runner::control::{save, save_contrast};
 
 /// Serves the requests of the run with these arguments.
 pub(crate) fn serve(arguments: &[String]) -> Result<()> {

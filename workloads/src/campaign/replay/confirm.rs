@@ -6,10 +6,10 @@ use anyhow::Result;
 use checker::history::{self, History};
 
 use crate::analysis::consistency::accepts_now;
-use crate::analysis::exercise::Exercised;
 use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
 use crate::exercise::REDUCED_SCRIPT;
+use crate::judge::Exercised;
 use crate::record::folder::write_whole;
 use crate::verdict::absence::{Decision, Recurrence, Required};
 

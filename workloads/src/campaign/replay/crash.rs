@@ -13,6 +13,7 @@ use super::ReplayArgs;
 use crate::campaign::{Executor, Job};
 use crate::crash::{Crash, CrashArgs, FindingResult, RESULTS, Summary, findings, is_same_bug};
 use crate::finding::{Finding, KnownBug, Signature, includes};
+use crate::judge::of_crash_state;
 use crate::record::origin;
 use crate::record::system_files::with_packed_scripts;
 use crate::verdict::absence::{Observation, Rate, Recurrence};
@@ -167,10 +168,9 @@ impl CrashReplay {
         let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
         let blind_spots = Vec::from_iter(found.iter().flat_map(Finding::blind_spots));
         let joined = now.findings.iter().flat_map(|it| {
-            it.joined.iter().map(|signature| Finding {
-                known: it.known.clone(),
-                ..signature.clone().into()
-            })
+            it.joined
+                .iter()
+                .map(|signature| of_crash_state(signature.clone(), it.known.clone()))
         });
         found.extend(joined.filter(|it| is_back(&self.bug, it)));
         found.retain(|it| it.known.is_none() || is_back(&self.bug, it));

@@ -1,6 +1,6 @@
 //! The life of a write that a read missed: which nodes received its value, stored it, and lost it again.
 //!
-//! This is the only analysis that needs more than the history: it also reads the recorded changes to the nodes' files.
+//! Besides the history, this reads the recorded changes to the nodes' files.
 //! `subject.rs` chooses the write, and `copies.rs` follows its value through those changes. `habits.rs` examines other
 //! writes to learn what is normally visible in the files, and `story.rs` classifies what went wrong.
 
@@ -22,11 +22,11 @@ use self::habits::Habits;
 use self::search::{Encoding, ValueMatcher};
 use self::story::{Facts, Story};
 use self::subject::{Subject, end};
-use super::events::Role;
-use super::failovers::Ownership;
-use super::liveness::NEEDS_REPAIR;
-use super::operations::describe;
-use super::summary::Conduct;
+use crate::analysis::NEEDS_REPAIR;
+use crate::analysis::events::Role;
+use crate::analysis::failovers::Ownership;
+use crate::analysis::operations::describe;
+use crate::analysis::summary::Conduct;
 use crate::finding::{fault_kind, includes};
 use crate::record::disks::{DiskRecord, Period, RING_MB};
 use crate::record::traffic::Packet;

@@ -1,4 +1,4 @@
-//! Tests an example run for every cause: what the run alone establishes, and what experiments add.
+//! Tests an example run for every cause: what experiments establish.
 
 use super::CauseKind::*;
 use super::*;
@@ -78,10 +78,6 @@ fn example(cause: CauseKind) -> Run {
                 &[("log", lost, T + 200, T + 400)],
             )
         }
-        TornWrite => {
-            run.errors.push("FATAL data/wal: bad checksum".to_owned());
-            run.torn_start()
-        }
         IgnoredDiskError => run.lost_appends().inject("disk-error", "n1", during),
         DamagedFile => run.inject("wipe", "n2", after).crash(T + 1100, "n2"),
         BadRecovery => run.lost_appends().stop("kill", &ALL, after),
@@ -92,36 +88,18 @@ fn example(cause: CauseKind) -> Run {
         AdminOperation => run.lost_appends().inject("membership", "n1", during),
         ClockDependence => run.lost_appends().inject("clock", "n1", during),
         StaleRead => run.stale_at("n2").stop("pause", &["n2"], (T - 500, T + 15)),
-        CannotTell => run.torn_start(),
+        TornWrite | CannotTell => run.torn_start(),
     }
     .clone()
 }
 
 #[test]
-fn only_an_unsynced_file_is_a_cause_without_experiments() {
+fn only_experiments_show_a_cause() {
     for (cause, kind) in NEEDS {
-        let is_shown = matches!(cause, UnsyncedData | UnsyncedName);
-        let diagnosis = example(cause).expect(if is_shown { cause } else { CannotTell });
-        assert_eq!(
-            diagnosis.proof_of_cause().map(|it| it.contains("`log`")),
-            is_shown.then_some(true)
-        );
-        assert!(
-            diagnosis.candidates.iter().any(|it| it.cause == cause),
-            "{diagnosis:#?}"
-        );
+        let diagnosis = example(cause).expect_open();
         assert_eq!(narrowed(&diagnosis, &[kind]), cause);
         assert_eq!(narrowed(&diagnosis, &[]), CannotTell, "{cause:?}");
         assert_eq!(narrowed(&diagnosis, &["delay"]), CannotTell, "{cause:?}");
-    }
-}
-
-#[test]
-fn experiments_that_need_another_file_withdraw_the_cause() {
-    for (file, cause) in [("log", UnsyncedData), ("index", CannotTell)] {
-        let mut diagnosis = example(UnsyncedData).expect(UnsyncedData);
-        diagnosis.narrow(&BTreeSet::from(["power-failure".to_owned()]), Some(file));
-        assert_eq!(diagnosis.cause, cause);
     }
 }
 
@@ -181,7 +159,7 @@ fn irrelevant_fault_never_changes_a_cause() {
         faults.extend((kind != "membership").then_some((kind, "n5", meanwhile)));
     }
     for (cause, needed) in NEEDS {
-        let outcome = |it: &Diagnosis| (it.cause, it.summary.clone(), narrowed(it, &[needed]));
+        let outcome = |it: &Diagnosed| (it.cause, it.summary.clone(), narrowed(it, &[needed]));
         let plain = example(cause).diagnose_with(None).expect("invalid");
         for &(kind, node, span) in &faults {
             // If all nodes restart, n5 is involved too.
@@ -201,8 +179,6 @@ fn irrelevant_fault_never_changes_a_cause() {
 #[test]
 fn error_in_the_file_being_written_does_not_show_a_torn_write() {
     let mut run = Run::led("kv");
-    run.errors
-        .push("FATAL data/wal: entries are out of order".to_owned());
     run.stop("power-failure", &["n2"], (T, T + 1000));
     run.lose(T + 1, "n2", &[("wal", "torn", T - 10, T - 10)]);
     let open = run.crash(T + 1100, "n2").expect_open();
@@ -253,17 +229,4 @@ fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
     let open = run.expect_open();
     assert!(open.fault.is_none());
     assert_eq!(narrowed(&open, &[]), CannotTell);
-}
-
-#[test]
-fn file_that_was_never_synced_does_not_explain_a_late_loss() {
-    let mut run = Run::led("kv");
-    let mut kept = String::new();
-    for value in 1..=30 {
-        run.append(100 * value, "n1", "a", value);
-        kept.extend((value < 29).then(|| format!("{value},")));
-    }
-    run.stop("power-failure", &ALL, (3050, 4000))
-        .lose(3051, "n1", &[("stats", "file", 0, 3000)]);
-    run.load_over(5000).get(5100, "n1", "a", kept).expect_open();
 }

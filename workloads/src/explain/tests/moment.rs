@@ -5,7 +5,13 @@ use super::*;
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
 
 fn missed_at_ms(run: &mut Run) -> u64 {
-    run.expect_open().example.expect("a missed write").missed_at.0 / MS as u64
+    run.expect_open()
+        .diagnosis
+        .example
+        .expect("a missed write")
+        .missed_at
+        .0
+        / MS as u64
 }
 
 /// n2 acknowledges a write at second 3, which the final read at second 20 misses.
@@ -30,7 +36,15 @@ fn miss_at_a_paused_node_is_shown_but_does_not_date_a_loss() {
     run.stop("pause", &["n3"], (2000, 5000))
         .get(4000, "n3", "k", Value::Null);
     assert_eq!(missed_at_ms(&mut run), 20_001);
-    assert_eq!(run.expect_open().example.expect("a missed write").proof.len(), 3);
+    assert_eq!(
+        run.expect_open()
+            .diagnosis
+            .example
+            .expect("a missed write")
+            .proof
+            .len(),
+        3
+    );
 }
 
 #[test]
@@ -54,7 +68,7 @@ fn overwritten_write_is_lost_only_with_several_misses_and_no_newer_survivor() {
     assert_eq!(fates(&lost), [1, 0, 0, 0]);
     assert!(lost.extent[0].starts_with("1 write went missing after a restart, until overwritten"));
     assert_eq!(
-        lost.example.expect("a missed write").fate,
+        lost.diagnosis.example.expect("a missed write").fate,
         "missing until it was overwritten"
     );
 
@@ -99,8 +113,7 @@ fn upgrade_and_needed_faults_stay_in_view_after_later_restarts() {
         run.get(2000, node, "k", Value::Null);
     }
     let starts = |it: &Diagnosis| Vec::from_iter(it.lasting_faults.iter().map(|it| it.from_ns / MS as u64));
-    let mut diagnosis = run.expect_open();
+    let diagnosis = run.expect_open();
     assert_eq!(starts(&diagnosis), [100]);
-    diagnosis.keep_in_view(&["pause".to_owned()].into(), &Conduct::of(&run.history()).faults);
-    assert_eq!(starts(&diagnosis), [100, 300]);
+    assert_eq!(starts(&reduced(&diagnosis, &["pause"], None)), [100, 300]);
 }

@@ -10,27 +10,27 @@ use crate::analysis::timeline::{Harm, Injection, Timeline};
 /// How long after its end a fault can still cause a failure, in nanoseconds: elections and restarts take time.
 pub(super) const AFTERMATH_NS: u64 = 3_000_000_000;
 /// How long a response or a sync may be under way, in nanoseconds.
-pub(super) const IN_FLIGHT_NS: u64 = 250_000_000;
+const IN_FLIGHT_NS: u64 = 250_000_000;
 /// Losses cluster in an interval if one in this many of its writes is known to be lost. Overwrites conceal the others.
 const CLUSTER_RATIO: usize = 4;
 /// The fewest writes whose loss together is no coincidence.
 const SEVERAL: usize = 3;
 
 #[derive(Default)]
-pub(super) struct Scope<'a> {
+pub(crate) struct Scope<'a> {
     /// When the state was last known to be right.
-    pub(super) from: Nanos,
+    pub(crate) from: Nanos,
     /// When it was first seen to be wrong.
-    pub(super) to: Nanos,
+    pub(crate) to: Nanos,
     /// The nodes that served the operations or led at the time, or the node that failed. Empty stands for all.
-    pub(super) nodes: BTreeSet<String>,
+    pub(crate) nodes: BTreeSet<String>,
     /// The acknowledged writes that went missing together, by invocation.
-    pub(super) writes: Vec<Operation<'a>>,
+    pub(crate) writes: Vec<Operation<'a>>,
     pub(super) faults: Vec<&'a Injection>,
     /// Those of the faults that restarted every node that is sure to have had the state.
-    pub(super) restarts: Vec<&'a Injection>,
+    pub(crate) restarts: Vec<&'a Injection>,
     /// Those that let other nodes take over from the one that had it.
-    pub(super) takeovers: Vec<&'a Injection>,
+    pub(crate) takeovers: Vec<&'a Injection>,
     /// Those at whose start the missing writes cluster.
     pub(super) tied: Vec<&'a Injection>,
 }
@@ -143,7 +143,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Whether the missing writes are a large share of the comparable ones, in an interval that spans them and `at`.
-    pub(super) fn clusters_at(
+    fn clusters_at(
         &self,
         history: &History,
         at: Nanos,

@@ -15,13 +15,13 @@ use crate::analysis::balances::Discrepancy;
 use crate::analysis::consistency::Consistency;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::fates::{Fate, MissedWrite};
-use crate::analysis::liveness::outage_before_any_fault;
-use crate::analysis::revision_order::{self, given_twice};
 use crate::analysis::timeline::{Harm, Injection};
 use crate::finding::IncidentKind;
+use crate::judge::recovery::outage_before_any_fault;
+use crate::judge::revision_order::{self, given_twice};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Symptom {
+pub(crate) enum Symptom {
     AppliedTwice,
     FailedButApplied,
     /// A value that no client wrote.
@@ -43,12 +43,6 @@ pub(super) enum Symptom {
     /// A node or the whole system stopped serving.
     Outage,
     Other,
-}
-
-impl Symptom {
-    pub(super) fn is_node_failure(self) -> bool {
-        matches!(self, Self::FailedStart | Self::Crash | Self::Outage)
-    }
 }
 
 impl<'a> Observations<'a> {

@@ -14,21 +14,20 @@ use std::ops::Range;
 use checker::history::{History, Nanos, Outcome};
 
 use self::outage::{Extent, Outage};
-use super::audit::{Audit, error_kind};
-use super::coverage::Coverage;
-use super::events::{Entry, Note};
-use super::faults::FaultRecord;
 use super::incident::Incident;
-use super::numbers::seconds;
-use super::summary::Conduct;
+use crate::analysis::NEEDS_REPAIR;
+use crate::analysis::audit::{Audit, error_kind};
+use crate::analysis::coverage::Coverage;
+use crate::analysis::events::{Entry, Note};
+use crate::analysis::faults::FaultRecord;
+use crate::analysis::numbers::seconds;
+use crate::analysis::summary::Conduct;
 use crate::finding::{Contrast, IncidentKind};
 use crate::system::is_rejection;
 use crate::verdict::{Doubt, DoubtKind};
 
 pub(crate) use stored::keep_stored_recovery;
 
-/// Families of faults after which a correct system may refuse to serve until it is repaired.
-pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];
 /// Fewer failures in a row than this may be chance.
 pub(crate) const FEWEST_FAILURES: u32 = 3;
 
@@ -43,6 +42,33 @@ pub(crate) enum Baseline<'a> {
     Control(Option<&'a Contrast>),
     /// No control is possible, so the very same request must have worked earlier in the run.
     SameRequest,
+}
+
+impl Baseline<'_> {
+    /// Why no control shows that a request which stalled with `error` can work, and what to do about it.
+    pub(super) fn why_not_a_bug(self, error: &str) -> Option<String> {
+        match self {
+            Self::Control(Some(Contrast::Skipped)) | Self::SameRequest => None,
+            Self::Control(Some(Contrast::Finished { folder, failures })) => {
+                let kind = error_kind(error);
+                failures.iter().any(|it| error_kind(it) == kind).then(|| {
+                    format!(
+                        "It also fails in a control run without faults ({}), so the store has a limit, is overloaded, \
+                         or has a bug that needs no fault. Raise the limit, or lower --rate, --ops-per-key or \
+                         --time-limit",
+                        folder.display()
+                    )
+                })
+            }
+            Self::Control(Some(Contrast::Inconclusive { reason })) => Some(format!(
+                "The store may have a limit, and the control run without faults could not tell: {reason}"
+            )),
+            Self::Control(None) => Some(
+                "The store may have a limit, and no control run without faults has finished. Repeat the run"
+                    .to_owned(),
+            ),
+        }
+    }
 }
 
 /// The failures to recover, and the reason if the run leaves open whether the system has recovered.
@@ -97,10 +123,11 @@ pub(crate) fn needs_control(history: &History, conduct: &Conduct, coverage: &Cov
     excuse(conduct, coverage).is_none() && with_outages(history, conduct, is_open)
 }
 
-/// The errors that failed the last audit of a control. `None` if it ended without that audit.
-pub(crate) fn audit_errors(history: &History) -> Option<Vec<String>> {
-    let (_, audit) = audits(history).find(|(_, it)| it.is_last)?;
-    Some(audit.failures.into_iter().map(|it| it.error).collect())
+/// The errors from which a control did not recover. `None` if it ended before it could tell.
+pub(crate) fn lasting_errors(history: &History) -> Option<Vec<String>> {
+    let last = audits(history).find(|(_, it)| it.is_last);
+    let errors = last.map(|(_, audit)| audit.failures.into_iter().map(|it| it.error).collect());
+    errors.or_else(|| super::exercise::lasting_errors(history))
 }
 
 /// Why the system is allowed to stay stalled.
@@ -108,6 +135,8 @@ fn excuse(conduct: &Conduct, coverage: &Coverage) -> Option<&'static str> {
     let needs_repair = |fault: &FaultRecord| fault.applied && NEEDS_REPAIR.contains(&fault.plain_family());
     if conduct.faults.iter().any(needs_repair) {
         Some("a store may wait for repair after a fault of its disk")
+    } else if !conduct.suspended.is_empty() {
+        Some("a signal from outside had suspended a node")
     } else if !conduct.crashes.is_empty() || !conduct.suspect.is_empty() {
         Some("a node had exited")
     } else {
@@ -201,12 +230,6 @@ pub(crate) fn refused_keys_note(history: &History, conduct: &Conduct) -> Option<
          response the outcome `mismatch`",
         key?
     ))
-}
-
-/// When the final reads began. The last audit comes between the load and them.
-pub(super) fn final_reads_start(history: &History, conduct: &Conduct) -> Nanos {
-    let audit = history.nemesis_events().iter().rfind(|it| &*it.f == "audit");
-    Nanos(conduct.load_end_ns).max(audit.map_or(Nanos(0), |it| it.time))
 }
 
 fn first_fault(conduct: &Conduct) -> Nanos {

@@ -6,11 +6,11 @@ use checker::history::{History, Nanos, Operation, Outcome, Value};
 
 use super::{Baseline, FEWEST_FAILURES, first_fault, starved_ms};
 use crate::analysis::audit::{Audit, Failure, Reply, error_kind};
-use crate::analysis::incident::{Incident, is_write, node_of};
 use crate::analysis::numbers::seconds;
 use crate::analysis::operations::has_result;
 use crate::analysis::summary::Conduct;
-use crate::finding::{Contrast, Finding, IncidentKind, Signature};
+use crate::finding::{Finding, IncidentKind, Signature};
+use crate::judge::incident::{Incident, is_write, node_of};
 
 /// How much of the failing nodes is stuck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -153,24 +153,7 @@ impl<'a> Outage<'a> {
     /// Why `baseline` does not show that the request can work, and what to do about it.
     pub(super) fn why_not_a_bug(&self, baseline: Baseline<'_>) -> Option<String> {
         match baseline {
-            Baseline::Control(Some(Contrast::Skipped)) => None,
-            Baseline::Control(Some(Contrast::Finished { folder, failures })) => {
-                let kind = error_kind(&self.failure.error);
-                failures.iter().any(|it| error_kind(it) == kind).then(|| {
-                    format!(
-                        "It also fails in a control run without faults ({}), so the store has a limit, is overloaded, \
-                         or has a bug that needs no fault. Raise the limit, or lower --rate, --ops-per-key or \
-                         --time-limit",
-                        folder.display()
-                    )
-                })
-            }
-            Baseline::Control(Some(Contrast::Inconclusive { reason })) => Some(format!(
-                "The store may have a limit, and the control run without faults could not tell: {reason}"
-            )),
-            Baseline::Control(None) => Some(
-                "The store may have a limit, and no control run without faults has finished. Repeat the run".to_owned(),
-            ),
+            Baseline::Control(_) => baseline.why_not_a_bug(&self.failure.error),
             Baseline::SameRequest => (!self.has_worked_exactly()).then(|| {
                 "The store may have a limit: this very request never worked, and Ordeal cannot start this cluster \
                  again for a control. Test it in the lab or with --cluster compose"
@@ -240,10 +223,14 @@ impl<'a> Outage<'a> {
         facts.sort_by_key(|(at, _)| *at);
         let identity = match self.extent {
             // The errors of a store that is down vary from run to run, and say little about the bug.
-            Extent::Everything => Signature::new(IncidentKind::NoRecovery.name()).into(),
+            Extent::Everything => Finding::new(Signature::new(IncidentKind::NoRecovery.name())),
             extent => Finding {
                 messages: vec![failure.error.clone()],
-                ..Signature::of_stall(&failure.function, extent == Extent::Keys, &failure.error).into()
+                ..Finding::new(Signature::of_stall(
+                    &failure.function,
+                    extent == Extent::Keys,
+                    &failure.error,
+                ))
             },
         };
         let sentence = format!("the system worked before, but {}", self.observation());

@@ -4,8 +4,8 @@
 
 use checker::history::Nanos;
 
-use crate::analysis::incident::Incident;
 use crate::finding::{Finding, IncidentKind};
+use crate::judge::incident::Incident;
 use crate::record::results::Results;
 use crate::verdict::{Doubt, DoubtKind};
 
@@ -38,7 +38,7 @@ pub(crate) fn keep_stored_recovery(
             anomaly.sentence.clone(),
             facts.collect(),
         );
-        incident.identity = Some(Finding::from(finding.signature.symptom()));
+        incident.identity = Some(Finding::new(finding.signature.symptom()));
         incidents.push(incident);
     }
     // The oldest results have only the messages of their doubts.

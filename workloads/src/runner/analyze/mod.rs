@@ -1,12 +1,9 @@
 //! The end of a run: checks its history, prints the verdict, writes the reports, and picks the exit code.
 //!
 //! A run that has just ended is checked by the same code as one that is analyzed again later, because all input comes
-//! from the run's folder: `history.jsonl`, the nodes' logs, and `control.json` and `simulation.json` if the run has
-//! them.
+//! from the run's folder: `history.jsonl`, the nodes' logs, and the records of its controls and its simulation.
 
 mod examine;
-mod interruptible;
-mod metadata;
 mod run_info;
 mod save;
 
@@ -20,21 +17,18 @@ use checker::history::History;
 use nemesis::os::out::one_line;
 
 use super::signals::Signals;
+use crate::judge;
 use crate::record::disks::DiskRecord;
 use crate::record::{owned, program_copy, redacted, results};
 use crate::report::{Brief, ReportInput};
 use crate::system::ProgramCommand;
 use crate::verdict::{Grade, Validity};
-use examine::{Checking, Examined};
-pub(super) use metadata::{RunMetadata, kernel};
+use examine::{Examined, examine};
 use run_info::run_info;
 use save::{OUTPUTS, complain_unsaved, save};
 
 /// The field of a history's header that says what the kind of cluster could not test.
 pub(super) const NOT_TESTED: &str = "not-tested";
-/// The field of the history's header that is set if the nodes knew the same member by different addresses, because each
-/// sender had its own proxy for that member.
-pub(super) const DIFFERENT_ADDRESSES: &str = "different-addresses";
 
 /// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
 /// 0 valid, 1 invalid, 2 unknown. A run that has just ended passes its record of the `disks`, if it has one.
@@ -55,26 +49,30 @@ pub(super) fn conclude(
             program_copy::open(dir)?.words.join(" ")
         );
     }
-    let checking = Checking {
+    let signal = signals.map(|signals| || signals.came());
+    let run = judge::Run {
         dir,
         history: &history,
         limit: check_limit,
         program,
-        signals,
-        interrupted: None,
+        signal: signal.as_ref().map(|it| it as _),
     };
-    let mut examined = checking.examine()?;
+    let checked = run.check()?;
+    let mut examined = examine(&checked, signals)?;
     let run = run_info(dir, &history, &examined);
     let input = ReportInput {
         history: &history,
-        analysis: examined.check.analysis(),
+        analysis: checked.analysis(),
         run: &run,
     };
     examined.details.exhibits = super::capture::exhibits(dir, &input, &examined.details, signals);
     if let Some(diagnosis) = &mut examined.details.diagnosis {
         diagnosis.life = super::disk_capture::life(dir, &input, diagnosis, disks);
     }
-    let (assessment, brief) = (&examined.assessment, Brief::with(&input, &examined.details));
+    let (assessment, brief) = (
+        &examined.details.assessment,
+        Brief::with(&input, &examined.details),
+    );
     // Print first, so that a full disk cannot suppress the verdict.
     print(&brief, &examined);
     match save(dir, input, &examined, &brief) {
@@ -84,10 +82,10 @@ pub(super) fn conclude(
     Ok(assessment.grade().exit_code())
 }
 
-fn print(brief: &Brief, examined: &Examined) {
-    let outcome = examined.assessment.validity();
+fn print(brief: &Brief, examined: &Examined<'_>) {
+    let outcome = examined.details.assessment.validity();
     let verdict = Vec::from_iter(brief.lines().iter().map(|line| one_line(line))).join("\n");
-    let coverage = examined.coverage.summary().join("\n");
+    let coverage = examined.checked.coverage.summary().join("\n");
     match outcome {
         // End with the next command.
         Validity::Invalid => nemesis::say!("\n{coverage}\n\n{verdict}"),
@@ -153,7 +151,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::runner::suspicion;
+    use crate::judge::suspicion;
 
     #[test]
     fn a_violation_is_reported_even_if_results_cannot_be_written() {

@@ -4,20 +4,19 @@ use std::path::Path;
 
 use checker::history::{History, Nanos};
 
-use super::examine::{Examined, excerpt};
+use super::examine::Examined;
 use crate::analysis::{Conduct, Role};
+use crate::logs::excerpt;
 use crate::report::{self, FaultSpan, NodeReport, NodeState, RunInfo};
 
 /// How much of the nodes' logs around a violation a report shows, on either side.
 const LOG_WINDOW: jiff::SignedDuration = jiff::SignedDuration::from_millis(500);
 
-pub(super) fn run_info(dir: &Path, history: &History, examined: &Examined) -> RunInfo {
+pub(super) fn run_info(dir: &Path, history: &History, examined: &Examined<'_>) -> RunInfo {
     let Examined {
-        metadata,
-        conduct,
-        details,
-        ..
+        metadata, details, ..
     } = examined;
+    let conduct = &examined.checked.conduct;
     let header = history.header();
     let started = header.started.clone().unwrap_or_default();
     let window = details
@@ -88,7 +87,7 @@ pub(super) fn run_info(dir: &Path, history: &History, examined: &Examined) -> Ru
         faults: faults.collect(),
         anomalies: examined.anomalies.clone(),
         cause: (details.diagnosis.as_ref()).map(|diagnosis| diagnosis.summary.clone()),
-        doubts: examined.assessment.listed_doubts(),
+        doubts: details.assessment.listed_doubts(),
         notes,
         files,
     }

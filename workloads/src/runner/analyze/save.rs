@@ -7,9 +7,11 @@ use anyhow::{Context, Result};
 use checker::Analysis;
 use checker::history::Nanos;
 
-use super::examine::{Check, Examined, violation};
-use crate::analysis::{Conduct, Coverage, Diagnosis};
+use super::examine::Examined;
+use crate::analysis::{Conduct, Coverage};
 use crate::exercise::script_file;
+use crate::explain::Diagnosis;
+use crate::judge::{Check, violation};
 use crate::record::folder::write_whole;
 use crate::record::redacted::{remember, write_report};
 use crate::record::results;
@@ -18,7 +20,8 @@ use crate::report::{self, Brief, Details, ReportInput};
 use crate::runner::json;
 use crate::verdict::Validity;
 
-type Results<'a> = results::Results<report::Figures, &'a Check, &'a Conduct, &'a Coverage, &'a Diagnosis>;
+type Results<'a> =
+    results::Results<report::Figures, Option<Check<'a>>, &'a Conduct, &'a Coverage, &'a Diagnosis>;
 
 /// The files that every analysis writes.
 pub(super) const OUTPUTS: [&str; 5] = [
@@ -45,24 +48,22 @@ impl Violation {
 }
 
 /// Writes `results.json` and the reports.
-pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined, brief: &Brief) -> Result<()> {
+pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined<'_>, brief: &Brief) -> Result<()> {
     let Examined {
+        checked,
         metadata,
-        check,
-        conduct,
-        coverage,
-        assessment,
         anomalies,
         details,
         scripts,
     } = examined;
+    let (conduct, coverage, assessment) = (&checked.conduct, &checked.coverage, &details.assessment);
     for (index, script) in scripts.iter().enumerate() {
         write_whole(&dir.join(script_file(index)), &serde_json::to_vec_pretty(script)?)?;
     }
     let (history, outcome) = (input.history, assessment.validity());
     let header = history.header();
     let mut notes = details.follow_up.notes.clone();
-    if let (Validity::Valid, Some(analysis)) = (outcome, check.analysis()) {
+    if let (Validity::Valid, Some(analysis)) = (outcome, checked.analysis()) {
         notes.extend(analysis.notes.iter().cloned());
     }
     let results = Results {
@@ -80,12 +81,12 @@ pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined, brie
         doubts: assessment.listed_doubts(),
         reasons: Some(assessment.doubts().to_vec()),
         notes,
-        violation: check
+        violation: checked
             .analysis()
             .and_then(|it| Violation::of(it, conduct, details.diagnosis.as_ref())),
         cause: input.run.cause.clone(),
         diagnosis: details.diagnosis.as_ref(),
-        analysis: check,
+        analysis: checked.check(),
         conduct,
         coverage,
         situations: Some(coverage.situations.clone()),

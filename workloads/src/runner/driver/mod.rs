@@ -40,6 +40,7 @@ use crate::cluster::Cluster;
 use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
 use crate::config::{Settings, promises_recovery, storm as storm_config};
+use crate::judge::may_be_known;
 use crate::record::recorder::Recorder;
 use crate::simulation::guest;
 
@@ -116,7 +117,13 @@ impl<'a> Driver<'a> {
         let own = (config.own.as_ref()).filter(|_| may_read && may_wait && !config.families.is_empty());
         Self {
             background: own
-                .and_then(|own| Backlog::of(own, config.known_bugs()))
+                .and_then(|own| {
+                    let known = config.known_bugs();
+                    Backlog::of(
+                        own,
+                        Box::new(move |found, history| may_be_known(found, history, &known)),
+                    )
+                })
                 .map(Background::new),
             run,
             pacing,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker::history::Nanos;
-use nemesis::FaultKind;
+use nemesis::{FaultKind, NodeState};
 
 use super::{Driver, TICK};
 use crate::analysis::{NEEDS_REPAIR, Note};
@@ -241,6 +241,13 @@ impl Driver<'_> {
             }
         } else {
             self.say("the recovery limit has passed");
+            let status = tokio::task::block_in_place(|| self.run.nemesis.lock().status());
+            for (node, state) in status.into_iter().flat_map(|it| it.nodes) {
+                if state == NodeState::Paused {
+                    let node = node.to_string();
+                    Note::Suspended { node }.record(&self.run.recorder, "suspended");
+                }
+            }
             self.pacing.recovery.overdue = Some(now);
             self.run.stop.send_replace(true);
         }

@@ -11,9 +11,9 @@ use rand::{RngExt, SeedableRng};
 use super::options::Options;
 use super::round::Exerciser;
 use super::simulated::{Bug, Quirks, Simulated, TEMPLATES};
-use crate::analysis::exercise::Exercised;
 use crate::exercise::{Parser, Sequences, ValueSets};
 use crate::finding::{Finding, KnownBug};
+use crate::judge::Exercised;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -80,7 +80,7 @@ fn run_with(store: Simulated, options: Options, templates: &[&str], seed: u64) -
     let exercised = Exercised::of(&history).expect("its model is exercise");
     let signatures = exercised.incidents().into_iter().filter_map(|it| it.signature);
     let is_known = |it: &String| {
-        let finding = Finding::from(it.parse::<crate::finding::Signature>().expect(it));
+        let finding = Finding::new(it.parse::<crate::finding::Signature>().expect(it));
         session
             .options
             .known

@@ -10,7 +10,6 @@ use super::options::is_upgrade;
 use super::round::{Exerciser, control};
 use super::testbed::Testbed;
 use crate::exercise::{Case, Difference, IDLE, Purpose, Round, Shrinker};
-use crate::finding::Finding;
 
 /// The time budget for shrinking, counted from the end of the search. `workloads reduce` can shrink further.
 const SHRINKING: Duration = Duration::from_secs(60);
@@ -167,8 +166,11 @@ impl<T: Testbed> Exerciser<T> {
     fn is_known_for_any_request(&self, difference: &Difference, case: &Case, field: &str) -> bool {
         let change = difference.changes.iter().find(|it| it.field() == field);
         change.is_some_and(|change| {
-            let finding = Finding::from(case.needed_by(change.signature()));
-            self.options.known.iter().any(|bug| finding.fits(&bug.signature))
+            let signature = case.needed_by(change.signature());
+            self.options
+                .known
+                .iter()
+                .any(|bug| bug.signature.covers(signature.clone()))
         })
     }
 

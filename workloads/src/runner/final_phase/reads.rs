@@ -153,9 +153,13 @@ impl Run<'_> {
             .read(first.starting_with(key.as_ref().and_then(Value::as_str)))
             .await?;
 
-        if let Ok(Consistency::Eventual(promise)) = Consistency::named(self.config.consistency.as_deref())
-            && !healed.is_decided
-        {
+        let limit = recovery.map_or(self.config.least_recovery_limit(), Pacing::recovery_limit);
+        let promise = match Consistency::named(self.config.consistency.as_deref())? {
+            promise @ Consistency::Eventual(eventual) => Some((promise, eventual.within)),
+            promise @ Consistency::Durable if self.config.own.is_none() => Some((promise, limit)),
+            _ => None,
+        };
+        if let Some(promise) = promise.filter(|_| !healed.is_decided) {
             convergence::await_agreement(rounds.workers, &last, &history, promise, healed.ready_at).await?;
         }
         if let Some(settling) = settling {
@@ -167,7 +171,6 @@ impl Run<'_> {
             rounds.read(rounds.plan(FINAL_READS)).await?;
         }
         if !healed.is_decided {
-            let limit = recovery.map_or(self.config.least_recovery_limit(), Pacing::recovery_limit);
             self.await_commits(&mut rounds, violation, limit).await?;
         }
         let mut catch_up = CatchUp::new(violation.clone(), history);

@@ -381,20 +381,31 @@ impl<'a> Pacing<'a> {
         }
     }
 
-    /// Aims `fault` at the next node that may be the leader, if the system file cannot identify the leader.
+    /// Aims `fault` at the next node that may be the leader, unless other faults will find that node.
     pub(super) fn next_suspect(&mut self, fault: &FaultSpec, now: Duration) -> Option<FaultSpec> {
-        if !self.is_paced() || self.config.knows_leader() {
+        if !self.is_paced() {
             return None;
+        }
+        if self.config.knows_leader() {
+            // Faults of one random node could miss the leader every time.
+            let is_untested = self.config.promises_failover()
+                && self.recovery.slowest_failover.is_none()
+                && self.futile.is_empty()
+                && !self.config.families.iter().flatten().any(removes_leader);
+            let leader = self.observer.leaders().first().copied().filter(|_| is_untested)?;
+            return aimed_at(fault, &self.cluster.nodes[leader]);
         }
         let writers = self.observer.writers(now.saturating_sub(JUST_NOW));
         self.search.next(fault, &self.cluster.nodes, &writers)
     }
 
-    /// Whether a leader search with this fault counts as a fault aimed at the leader. It does for `partition-one`,
-    /// if that was selected by name or by default.
+    /// Whether a leader search with this fault counts as a fault aimed at the leader. It does for
+    /// `partition-one`, and for a kill or a pause of one node if the run has no other fault.
     fn search_is_binding(&self, fault: &FaultSpec) -> bool {
         let mut families = self.config.families.iter();
-        matches!(fault.kind, FaultKind::Partition { .. }) && families.any(|family| family.iter().eq([fault]))
+        let is_alone = self.config.promises_failover() && (families.len() == 1 || self.config.knows_leader());
+        is_alone
+            || matches!(fault.kind, FaultKind::Partition { .. }) && families.any(|it| it.iter().eq([fault]))
     }
 
     /// Tracks the applied fault of the executed plan's `step`. Returns whether it must be undone before the load ends.
@@ -544,7 +555,7 @@ impl<'a> Pacing<'a> {
             if let Some(failover) = ended.slow_failover.filter(|_| active.turn.may_hold) {
                 self.repeat_without_failover(&active.turn.fault, failover, takeover.aimed);
             }
-            if active.searching {
+            if active.searching && !self.config.knows_leader() {
                 let found = takeover.found_leader(self.schedule.short, now);
                 let has_time = self.spare_time(now) > active.turn.period + OVERHEAD;
                 if self.search.tried(&active.turn.fault, found) && has_time {

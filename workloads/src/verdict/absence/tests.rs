@@ -233,7 +233,7 @@ fn pass_needs_what_all_failures_reached_except_the_defect() {
 
 #[test]
 fn run_that_was_not_checked_to_its_end_is_no_pass() {
-    let crash = [Finding::from(Signature::new("crash"))];
+    let crash = [Finding::new(Signature::new("crash"))];
     let unchecked = |known: &[_]| Recurrence::of(&crash, |_| false, known, Err("cut short".to_owned()));
     let broken = Recurrence::Broken("no such program".to_owned());
     for (outcome, expected) in [

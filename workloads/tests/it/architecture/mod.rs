@@ -46,6 +46,48 @@ fn the_code_that_verifies_a_verdict_imports_nothing_from_the_search() {
 }
 
 #[test]
+fn judge_imports_only_what_reads_a_stored_run() {
+    let allowed = [
+        "analysis",
+        "cluster",
+        "exercise",
+        "finding",
+        "judge",
+        "logs",
+        "record",
+        "simulation",
+        "system",
+        "verdict",
+        "workload",
+    ];
+    let mut edges = imports_of("workloads").edges();
+    edges.retain(|(from, to), _| from.first().is_some_and(|it| it == "judge") && !allowed.contains(&&*to[0]));
+    assert!(edges.is_empty(), "{edges:#?}");
+}
+
+#[test]
+fn only_the_judge_constructs_findings() {
+    let src = Path::new(ROOT).join("workloads/src");
+    let constructs =
+        regex_lite::Regex::new(r"\b(Finding::(new|default)\(|Incident::new\(|[=(|] ?Finding \{)").unwrap();
+    let mut builders = BTreeSet::new();
+    for module in imports_of("workloads").modules().filter(|it| !it.is_empty()) {
+        let stem = src.join(module.join("/"));
+        let text = fs::read_to_string(stem.with_extension("rs"))
+            .or_else(|_| fs::read_to_string(stem.join("mod.rs")));
+        if constructs.is_match(text.unwrap().split("\n#[cfg(test)]\nmod tests {").next().unwrap()) {
+            builders.insert(if module[0] == "judge" {
+                module[0].clone()
+            } else {
+                module.join("::")
+            });
+        }
+    }
+    // The second defines the type.
+    assert_eq!(builders, ["judge", "finding"].map(str::to_owned).into());
+}
+
+#[test]
 fn the_rules_see_through_re_exports_and_macros_and_skip_tests() {
     let src = tempfile::tempdir().unwrap();
     fs::create_dir(src.path().join("high")).unwrap();

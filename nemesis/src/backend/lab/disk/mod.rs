@@ -402,13 +402,13 @@ impl Disk {
         state.watcher = Some(Watcher::new(state.model.live(), observer));
     }
 
-    pub(crate) fn logged_calls(&self) -> Vec<(Instant, String)> {
+    pub(crate) fn logged_calls(&self, most: usize) -> Vec<(Instant, String)> {
         self.shared
             .state
             .lock()
             .log
             .iter()
-            .flat_map(|log| log.calls.clone())
+            .flat_map(|log| log.calls.range(log.calls.len().saturating_sub(most)..).cloned())
             .collect()
     }
 
