@@ -70,6 +70,7 @@ fn measure(workload: &Workload, records: bool, judges: bool) -> f64 {
         operations_per_key: 400,
         appends: true,
         deletes: true,
+        swaps: true,
         repeats: true,
         transactions: true,
     };

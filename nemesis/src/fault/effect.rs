@@ -208,8 +208,10 @@ impl Effect {
                 effect.damaged = hit.iter().map(|node| (node.clone(), *damage)).collect();
                 join(&hit)
             }
-            FaultKind::Storm { .. } => {
-                return Err(ShapeError::Nothing("only the rounds of a storm have effects"));
+            FaultKind::Storm { .. } | FaultKind::Script(_) => {
+                return Err(ShapeError::Nothing(
+                    "only the steps of a storm or a script have effects",
+                ));
             }
             FaultKind::Clock { target, clock } => {
                 let hit = target.resolve(nodes, leader, rng)?;

@@ -3,10 +3,13 @@
 //! No `match` here has a wildcard, so the compiler asks for every property of a new kind.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub mod script;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use self::script::Script;
 use super::grudge::{Direction, Shape};
 use super::link::{Link, Probability};
 use super::node::NodeId;
@@ -169,6 +172,8 @@ pub enum FaultKind {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         with: Vec<StormPart>,
     },
+    /// Steps that inject faults and wait for events. Like a storm, it needs a load.
+    Script(Script),
     /// Delays one file call, connection or thread of a node, while the rest of the node keeps running. The nemesis
     /// alone supports only a specific `point`, with `during` set to the load, and with no `meanwhile` event except the
     /// load or a reset. Every other hold needs a run of `workloads`.
@@ -220,6 +225,7 @@ macro_rules! target_of {
             | Self::Flap { .. }
             | Self::Links { .. }
             | Self::KillElection
+            | Self::Script(_)
             | Self::Storm { .. } => None,
         }
     };
@@ -273,6 +279,7 @@ impl FaultKind {
             Self::Downgrade { .. } => "downgrade",
             Self::Wipe { .. } => "wipe",
             Self::Storm { .. } => "storm",
+            Self::Script(_) => "script",
             Self::Hold { .. } => "hold",
         }
     }
@@ -311,6 +318,7 @@ impl FaultKind {
             | Self::Upgrade { .. }
             | Self::Downgrade { .. }
             | Self::Wipe { .. }
+            | Self::Script(_)
             | Self::Storm { .. }
             | Self::Action { .. } => self.name(),
         }
@@ -328,6 +336,12 @@ impl FaultKind {
     pub fn needs(&self) -> Ability {
         match self {
             Self::Partition { .. } | Self::Flap { .. } | Self::Storm { .. } => Ability::Partition,
+            Self::Script(script) => {
+                let mut needs = script.faults().into_iter().flatten().map(|it| it.needs());
+                needs
+                    .find(|it| matches!(it, Ability::Partition | Ability::Links))
+                    .unwrap_or(Ability::Kill)
+            }
             Self::Links { link, .. } if *link == Link::CUT => Ability::Partition,
             Self::Links { link, .. } => link.needs(),
             Self::KillElection | Self::Kill { .. } | Self::Restart { .. } | Self::CrashLoop { .. } => {
@@ -378,6 +392,7 @@ impl FaultKind {
             Self::Links { from, to, .. } => from.needs_leader() || to.needs_leader(),
             Self::KillElection => true,
             Self::Storm { .. } => false,
+            Self::Script(script) => script.faults().iter().flatten().any(Self::needs_leader),
             Self::Hold { target, point, .. } => {
                 target.needs_leader() || matches!(point, HoldPoint::Connection { to } if to.needs_leader())
             }
@@ -429,6 +444,7 @@ impl FaultKind {
             | Self::Damage { .. }
             | Self::Clock { .. }
             | Self::Clients { .. }
+            | Self::Script(_)
             | Self::Storm { .. }
             | Self::Hold { .. }
             | Self::Membership { .. } => Lasting::Degrading,
@@ -486,6 +502,7 @@ impl FaultKind {
             | Self::Upgrade { .. }
             | Self::Downgrade { .. }
             | Self::Wipe { .. }
+            | Self::Script(_)
             | Self::Storm { .. }
             | Self::Hold { .. }
             | Self::Action { .. } => return None,
@@ -550,6 +567,7 @@ impl fmt::Display for FaultKind {
                 };
                 write!(f, "{verb} {target}")
             }
+            Self::Script(script) => write!(f, "script {}", script.name),
             Self::Storm { with } if with.is_empty() => f.write_str("storm"),
             Self::Storm { with } => {
                 let parts = Vec::from_iter(with.iter().map(ToString::to_string));

@@ -7,6 +7,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::grudge::Shape;
+use super::hold::HoldPoint;
 use super::kind::FaultKind;
 use super::node::NodeId;
 use super::target::Target;
@@ -58,41 +59,55 @@ impl FaultSpec {
     /// `others` resolved.
     #[must_use]
     pub fn caused_by(&self, node: &NodeId, nodes: &[NodeId]) -> Self {
-        let resolve = |named: &mut Vec<NodeId>| {
-            if !named.iter().any(|name| matches!(name.as_str(), TRIGGER | OTHERS)) {
-                return;
-            }
-            let meant = |name: &NodeId| match name.as_str() {
-                TRIGGER => vec![node.clone()],
-                OTHERS => nodes.iter().filter(|other| *other != node).cloned().collect(),
-                _ => vec![name.clone()],
-            };
-            let mut seen = BTreeSet::new();
-            let resolved = named.iter().flat_map(meant);
-            *named = resolved.filter(|node| seen.insert(node.clone())).collect();
+        let meant = |name: &NodeId| match name.as_str() {
+            TRIGGER => vec![node.clone()],
+            OTHERS => nodes.iter().filter(|other| *other != node).cloned().collect(),
+            _ => vec![name.clone()],
         };
-        let aim = |target: &mut Target| {
-            if let Target::Named(named) = target {
-                resolve(named);
-            }
-        };
-        let mut kind = self.kind.clone();
-        match &mut kind {
-            FaultKind::Partition { shape, .. } | FaultKind::Flap { shape, .. } => match shape {
-                Shape::One(Some(alone)) if alone.as_str() == TRIGGER => *alone = node.clone(),
-                Shape::Groups(groups) => groups.iter_mut().for_each(resolve),
-                _ => {}
-            },
-            FaultKind::Links { from, to, .. } => [from, to].into_iter().for_each(aim),
-            other => other.target_mut().into_iter().for_each(aim),
-        }
-        kind.into()
+        self.kind.renamed(&meant).into()
     }
 
     /// Whether it targets `others`, which depends on the size of the cluster.
     pub fn targets_others(&self) -> bool {
         let (node, other) = (Trigger::node_id(), NodeId::unchecked("any-other-node".to_owned()));
         self.caused_by(&node, &[other]) != self.caused_by(&node, &[])
+    }
+}
+
+impl FaultKind {
+    /// The fault with each name of a node replaced by the nodes that are `meant` by it.
+    #[must_use]
+    pub fn renamed(&self, meant: &dyn Fn(&NodeId) -> Vec<NodeId>) -> Self {
+        let resolve = |named: &mut Vec<NodeId>| {
+            let (mut resolved, mut seen) = (Vec::from_iter(named.iter().flat_map(meant)), BTreeSet::new());
+            if resolved != *named {
+                resolved.retain(|node| seen.insert(node.clone()));
+                *named = resolved;
+            }
+        };
+        let aim = |target: &mut Target| {
+            if let Target::Named(named) = target {
+                resolve(named);
+            }
+        };
+        let mut kind = self.clone();
+        match &mut kind {
+            Self::Partition { shape, .. } | Self::Flap { shape, .. } => match shape {
+                Shape::One(Some(alone)) if alone.as_str() != OTHERS => {
+                    *alone = meant(alone).pop().unwrap_or(alone.clone())
+                }
+                Shape::Groups(groups) => groups.iter_mut().for_each(resolve),
+                _ => {}
+            },
+            Self::Links { from, to, .. } => [from, to].into_iter().for_each(aim),
+            Self::Hold {
+                target,
+                point: HoldPoint::Connection { to },
+                ..
+            } => [target, to].into_iter().for_each(aim),
+            other => other.target_mut().into_iter().for_each(aim),
+        }
+        kind
     }
 }
 

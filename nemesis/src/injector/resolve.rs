@@ -37,6 +37,10 @@ impl Nemesis {
                 "a storm follows the progress of a load, which the nemesis alone does not have",
                 "use `workloads run --nemesis storm`",
             )),
+            FaultKind::Script(_) => Err(Unsupported::new(
+                "a script follows the progress of a load, which the nemesis alone does not have",
+                "run the plan with `workloads run --plan`",
+            )),
             FaultKind::Hold { .. } => self.can_hold(&fault.kind),
             FaultKind::Action { name, .. } => self.can_act(name),
             FaultKind::Damage { files: Some(_), .. } if !self.backend.selects_files() => {

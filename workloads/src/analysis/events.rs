@@ -165,6 +165,15 @@ pub(crate) enum Note {
     Absent { node: String },
     /// A node failed an audit while it was suspended, although no fault had paused it.
     Suspended { node: String },
+    /// A step of a scenario has ended. It chose `nodes`, unless it has a `failure`.
+    Step {
+        scenario: String,
+        round: u32,
+        step: String,
+        nodes: Vec<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        failure: Option<String>,
+    },
     /// The run is over.
     Over {
         unread: u64,

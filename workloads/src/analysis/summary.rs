@@ -76,6 +76,9 @@ pub(crate) struct Conduct {
     /// The nodes that a signal from outside had suspended.
     #[serde(skip)]
     pub suspended: BTreeSet<String>,
+    /// Why a scenario did not get to its end.
+    #[serde(skip)]
+    pub missed_step: Option<String>,
     /// The nodes that Ordeal's own tracer has killed. They are not among the `crashes`.
     #[serde(skip)]
     pub trapped: BTreeSet<String>,
@@ -305,6 +308,17 @@ impl Reader {
                 self.conduct.cut_short = cut_short;
                 self.conduct.load_end_ns = at.0;
                 self.load_over = true;
+            }
+            Note::Step {
+                scenario,
+                round,
+                step,
+                failure,
+                ..
+            } => {
+                let missed =
+                    failure.map(|why| format!("scenario {scenario} ended in round {round} at {step}: {why}"));
+                self.conduct.missed_step = self.conduct.missed_step.take().or(missed);
             }
             Note::Suspended { node } => drop(self.conduct.suspended.insert(node)),
             Note::Violated(violated) => self.conduct.violated = Some(violated),

@@ -44,7 +44,7 @@ More commands:
   Findings:        reduce, replay
   Results:         serve, analyze, export, annotate, bundle
   Manual testing:  up, status, down
-  Reference:       list, completion, help
+  Reference:       list, scenarios, completion, help
 
 Without a command, workloads does `run` and takes its flags.
 `workloads COMMAND --help` describes a command. --version prints the version.
@@ -169,6 +169,8 @@ Examples:
     },
     /// List systems, workloads, faults and planted bugs
     List,
+    /// Print the built-in scenarios, to copy into a system file
+    Scenarios,
     /// Search over workloads and fault plans until a run is invalid or the budget ends
     #[command(after_help = "\
 Exit codes: 0 nothing found, 1 a violation, 2 inconclusive, 254 bad arguments or input, 255 the runs failed.

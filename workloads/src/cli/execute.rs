@@ -141,6 +141,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Status(args) => up::status(&args.store).map(success).map_err(Harness),
         Command::Down(args) => up::down(&args.store).map(success).map_err(Harness),
         Command::List => Ok(print(list::text())),
+        Command::Scenarios => Ok(print(crate::system::scenario::BUILT_IN.to_owned())),
         Command::Completion { shell } => Ok(print(completion::script(shell))),
         Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),
         Command::EmbeddedRelay { address } => embedded::relay(address).map(success).map_err(Harness),

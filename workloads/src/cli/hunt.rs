@@ -11,7 +11,15 @@ use crate::campaign::hunt::{Flags, Hunt, HuntArgs, Pods};
 use crate::config::RunArgs;
 
 /// The flags of `run` that the search must set itself.
-const RESERVED: [&str; 6] = ["plan", "ops", "at_once", "seed", "keep_going", "discard_data"];
+const RESERVED: [&str; 7] = [
+    "plan",
+    "scenario",
+    "ops",
+    "at_once",
+    "seed",
+    "keep_going",
+    "discard_data",
+];
 /// The flags that select the system and the results directory; the search never varies them.
 const GENERAL: [&str; 3] = ["system", "bug", "store"];
 /// The flags that the search varies, so their defaults do not apply.

@@ -62,6 +62,7 @@ pub(super) const SHORT_HELP: ShortHelp = ShortHelp {
         "workloads annotate store/latest",
         "workloads bundle store/latest --out bundle",
         "workloads list",
+        "workloads scenarios",
         "workloads completion bash",
     ],
 };

@@ -162,10 +162,14 @@ impl Cluster {
         let specs = specs.collect::<Result<Vec<_>>>()?;
         // Simulated disks and fake clocks have overhead, so enable them only if a fault needs them.
         let wants = |abilities: &[Ability]| {
-            plan.start
-                .faults
-                .iter()
-                .any(|fault| abilities.contains(&fault.kind.needs()))
+            plan.start.faults.iter().any(|fault| match &fault.kind {
+                nemesis::FaultKind::Script(script) => script
+                    .faults()
+                    .iter()
+                    .flatten()
+                    .any(|it| abilities.contains(&it.needs())),
+                kind => abilities.contains(&kind.needs()),
+            })
         };
         if wants(&[Ability::Clock]) {
             // Check the program itself here. The lab checks only the command's first word, which may be a shell.
@@ -173,6 +177,7 @@ impl Cluster {
         }
         let watches_disk = |fault: &FaultSpec| match &fault.kind {
             nemesis::FaultKind::Storm { with } => with.contains(&nemesis::fault::StormPart::KillAtSave),
+            nemesis::FaultKind::Script(script) => script.holds_calls(),
             nemesis::FaultKind::Hold { meanwhile, .. } => {
                 meanwhile.contains(&nemesis::fault::Meanwhile::PowerFailure)
             }

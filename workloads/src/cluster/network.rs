@@ -136,6 +136,14 @@ pub(super) fn needs_namespaces(fault: &FaultSpec) -> bool {
     let is_unseen = |event: &Event| event.disk_call().is_some() || matches!(event, Event::Exchange { .. });
     let works = match &fault.kind {
         FaultKind::Links { link, .. } => works_on_loopback(link.needs(), Some(link)),
+        FaultKind::Script(script) => {
+            !script.holds_calls()
+                && !script
+                    .faults()
+                    .into_iter()
+                    .flatten()
+                    .any(|it| needs_namespaces(&it.into()))
+        }
         FaultKind::Storm { with } => !with.contains(&StormPart::KillAtSave),
         FaultKind::Hold { meanwhile, .. }
             if meanwhile.contains(&Meanwhile::PowerFailure) && meanwhile.len() == 1 =>

@@ -87,6 +87,9 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 
+    /// Run this scenario of the system file, or a built-in one (see `scenarios`), instead of the standard faults
+    #[arg(long, conflicts_with_all = ["nemesis", "plan", "at_once"], value_name = "NAME", help_heading = FAULTS)]
+    pub(crate) scenario: Option<String>,
     /// Replay this fault plan (a run's plan.json) instead of generating one from the seed
     #[arg(long, conflicts_with_all = ["nemesis", "at_once"], value_name = "FILE", help_heading = FAULTS)]
     pub plan: Option<PathBuf>,

@@ -16,10 +16,11 @@ use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
 use super::hold::Hold;
 use super::triggers::holds_fsyncs;
-use super::{ClusterKind, RunArgs, Settings};
+use super::{ClusterKind, RunArgs, Settings, scenario};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
+use crate::system::scenario::PREFIX;
 use crate::system::{Bindings, Dependency, DriverKind, Durability, System, aimed_at_each, nearest};
 use crate::workload::AnyWorkload;
 
@@ -287,7 +288,12 @@ pub(crate) fn promises_recovery(system: &System, fault: &FaultSpec) -> bool {
         } if nodes.len() == 1 => &FaultKind::Kill { target: Target::One }.into(),
         _ => fault,
     };
-    let companions = Hold::of(fault).map_or(Vec::new(), |hold| hold.companions());
+    let mut companions = Hold::of(fault).map_or(Vec::new(), |hold| hold.companions());
+    companions.extend(
+        scenario::script_of(fault)
+            .into_iter()
+            .flat_map(scenario::faults_of),
+    );
     !companions
         .iter()
         .chain([fault, general])
@@ -448,6 +454,8 @@ pub(super) fn families(
                 );
             }
             families.push(found);
+        } else if let Some(name) = name.strip_prefix(PREFIX) {
+            families.push(vec![scenario::named(name, system, nodes)?]);
         } else if let Some(preset) = Preset::named(name) {
             families.extend(preset.specs());
             at_once = at_once.max(preset.at_once);
@@ -471,10 +479,12 @@ pub(super) fn families(
             bail!("unknown fault `{name}`{meant}; see `workloads list`, or use `none` for no faults");
         }
     }
+    // A scenario is refused later, with its step.
+    let is_aimed = |fault: &FaultSpec| fault.needs_leader() && scenario::script_of(fault).is_none();
     let needs_leader = families
         .iter()
         .flatten()
-        .filter(|it| !can_find_leader && it.needs_leader());
+        .filter(|it| !can_find_leader && is_aimed(it));
     let leaderless = needs_leader
         .map(|fault| LeftOut::Fault {
             name: fault.to_string(),
@@ -484,7 +494,7 @@ pub(super) fn families(
     if !can_find_leader {
         families
             .iter_mut()
-            .for_each(|family| family.retain(|fault| !fault.needs_leader()));
+            .for_each(|family| family.retain(|fault| !is_aimed(fault)));
         families.retain(|family| !family.is_empty());
     }
     Ok((families, at_once, leaderless))

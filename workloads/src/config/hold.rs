@@ -2,11 +2,13 @@
 //! blocks a node's file call, function or connection at a chosen `point`. The node reaches that point in a situation
 //! (`during`), and stays held while an event (`meanwhile`) happens.
 
+use nemesis::fault::script::{Point, Step, Verb};
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
 use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec, Target};
 
 use super::Settings;
+use super::scenario::script_of;
 
 /// The fields of [`FaultKind::Hold`].
 #[derive(Debug, Clone, PartialEq)]
@@ -230,8 +232,17 @@ impl Settings {
     /// function.
     pub(crate) fn traced_functions(&self) -> Option<&str> {
         let mut holds = self.families.iter().flatten().filter_map(Hold::of);
-        self.function_pattern()
-            .filter(|_| self.functions.is_some() || holds.any(|it| it.is_of_function()))
+        let mut steps = self
+            .families
+            .iter()
+            .flatten()
+            .filter_map(script_of)
+            .flat_map(|it| &it.steps);
+        let is_function =
+            |step: &Step| matches!(step.verb, Verb::Arm(Point::Exact(HoldPoint::Function { .. })));
+        self.function_pattern().filter(|_| {
+            self.functions.is_some() || holds.any(|it| it.is_of_function()) || steps.any(is_function)
+        })
     }
 }
 

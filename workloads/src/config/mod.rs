@@ -8,6 +8,7 @@ mod fit;
 pub(crate) mod hold;
 mod load;
 mod omitted;
+pub(crate) mod scenario;
 pub(crate) mod schedule;
 pub(crate) mod storm;
 #[cfg(test)]

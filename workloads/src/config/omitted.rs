@@ -14,6 +14,7 @@ use super::fit::prefers_write_once;
 use super::storm;
 use crate::simulation::Simulation;
 use crate::system::System;
+use crate::system::scenario::PREFIX;
 use crate::workload::{AnyWorkload, WRITE_ONCE};
 
 /// The flags that describe the keys or the operations of a workload.
@@ -55,6 +56,8 @@ impl RunArgs {
                 workload(name).map_err(|why| anyhow!("`workload = {name:?}` in [load]: {why}"))?;
         }
         // A node that cargo builds has the profile of this program.
+        args.nemesis
+            .extend(args.scenario.take().map(|name| format!("{PREFIX}{name}")));
         if picks_rate && cfg!(debug_assertions) && system.node.cargo.is_some() {
             args.rate = args.rate.min(UNOPTIMISED_RATE);
         }

@@ -1,5 +1,7 @@
 //! Chooses the parts of a storm, within what the cluster supports and the system promises to withstand.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail};
 use nemesis::fault::{HoldPoint, StormPart};
 use nemesis::plan::specs_named;
@@ -10,6 +12,7 @@ use rand::{RngExt, SeedableRng};
 use super::Settings;
 use super::faults::{is_in_scope, promises_recovery, simulates_disk};
 use super::hold::Hold;
+use super::scenario::{self, script_of};
 use crate::analysis::consistency::Consistency;
 use crate::cluster::ClusterSpec;
 use crate::system::DriverKind;
@@ -66,12 +69,15 @@ pub(crate) fn faults_of(part: StormPart) -> Vec<FaultSpec> {
     names.filter_map(|name| specs_named(name)).flatten().collect()
 }
 
-/// Whether a fault is a storm or a hold, which the run composes of other faults as the load makes progress.
+/// Whether a fault is a storm, a hold or a script, which the run composes of other faults as the load makes progress.
 pub(crate) fn is_composite(fault: &FaultSpec) -> bool {
-    matches!(fault.kind, FaultKind::Storm { .. } | FaultKind::Hold { .. })
+    matches!(
+        fault.kind,
+        FaultKind::Storm { .. } | FaultKind::Hold { .. } | FaultKind::Script(_)
+    )
 }
 
-/// Returns one representative fault for each kind that a storm or a hold injects. For any other fault, returns that
+/// Returns one representative fault for each kind that a storm, a hold or a script injects. For any other fault, returns that
 /// fault alone. The history records the injected faults under these families.
 pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
     let example = |part: &StormPart| faults_of(*part).into_iter().next();
@@ -85,7 +91,15 @@ pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
             let own = (hold.point != HoldPoint::Nothing).then(|| fault.clone());
             own.into_iter().chain(hold.companions()).collect()
         }
-        _ => vec![fault.clone()],
+        _ => match script_of(fault) {
+            Some(script) => {
+                let mut seen = BTreeSet::new();
+                scenario::faults_of(script)
+                    .filter(|it| seen.insert(it.label()))
+                    .collect()
+            }
+            None => vec![fault.clone()],
+        },
     }
 }
 

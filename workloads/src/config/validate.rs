@@ -18,8 +18,12 @@ use super::{Settings, schedule, triggers};
 use crate::cluster::{ClusterSpec, DOCKER_NODES, loopback_reason};
 use crate::generator::{Arrivals, Pace};
 use crate::simulation;
+use crate::system::scenario::PREFIX;
 use crate::system::{CONSISTENCY_MODEL, System};
 use crate::workload::{AnyWorkload, OwnWorkload};
+
+/// The shortest load of a scenario. The load goes on until its last step.
+const SHORTEST_SCENARIO: Duration = Duration::from_secs(5);
 
 impl Settings {
     /// Like [`Self::new`], with the file that `args` names already read.
@@ -73,6 +77,7 @@ impl Settings {
         let replayed = faults.plan.as_ref().map(|(_, plan)| plan);
         let time_limit = match replayed {
             Some(plan) if args.open_ended && !plan.length.0.is_zero() => plan.length.0,
+            _ if args.open_ended && faults.names.iter().any(|it| it.starts_with(PREFIX)) => SHORTEST_SCENARIO,
             _ => args.time_limit,
         };
         // By default, a plan is replayed with the seed of the run that recorded it, because that seed chose each
@@ -148,6 +153,7 @@ impl Settings {
         }
         let actions = Vec::from_iter(self.system.deployment.faults.keys().map(String::as_str));
         crate::finding::validate(&self.known_bugs(), &actions).map_err(anyhow::Error::msg)?;
+        super::scenario::check(self, spec)?;
         triggers::check(self)?;
         Schedule::of(self)?;
         Ok(())
@@ -223,7 +229,7 @@ impl ChosenFaults {
     /// Refuses a fault that the cluster cannot take, and a workload that lacks the faults that it needs.
     fn check(&self, workload: AnyWorkload, system: &System, spec: &ClusterSpec) -> Result<()> {
         let faults = || self.families.iter().flatten();
-        for fault in faults() {
+        for fault in faults().filter(|it| super::scenario::script_of(it).is_none()) {
             if let Some(why) = spec.cannot(fault) {
                 if spec.is_on_loopback() {
                     bail!("cannot inject `{fault}`: {}", loopback_reason());

@@ -175,6 +175,7 @@ fn workloads_do_what_their_golden_files_say() {
             },
             appends: true,
             deletes: true,
+            swaps: true,
             repeats: true,
             transactions: true,
         };

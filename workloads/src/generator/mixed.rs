@@ -22,6 +22,8 @@ pub(crate) enum Kind {
     Register,
     /// `get`, `set`, `cas` and `delete`.
     Mortal,
+    /// `get`, `set` and `delete`.
+    Deletable,
     /// `get` and `append`.
     Text,
     /// `get` and `append`, where each `append` may be retried under one request id.
@@ -35,6 +37,7 @@ impl Kind {
             Self::Plain => &[("set", 1.0)],
             Self::Register => &[("set", 0.5), ("cas", 0.5)],
             Self::Mortal => &[("delete", 0.2), ("set", 0.3), ("cas", 0.5)],
+            Self::Deletable => &[("delete", 0.3), ("set", 0.7)],
             Self::Text | Self::Repeated => &[("append", 1.0)],
         }
     }
@@ -216,7 +219,7 @@ impl MixedOptions {
         // Keys that grow retire after half as many operations, so their kinds count half.
         let mut sums: std::collections::BTreeMap<&'static str, f64> = [("get", self.reads)].into();
         let lives = |kind: Kind| match kind {
-            Kind::Plain | Kind::Register | Kind::Mortal => 1.0,
+            Kind::Plain | Kind::Register | Kind::Mortal | Kind::Deletable => 1.0,
             Kind::Text | Kind::Repeated => 0.5,
         };
         let all: f64 = self
@@ -241,7 +244,7 @@ impl MixedOptions {
     /// A new key of this kind, and the number of operations after which it retires.
     fn key(&self, kind: Kind) -> (Key, u32) {
         let operations = match kind {
-            Kind::Plain | Kind::Register | Kind::Mortal => self.operations_per_key,
+            Kind::Plain | Kind::Register | Kind::Mortal | Kind::Deletable => self.operations_per_key,
             Kind::Text | Kind::Repeated => self.operations_per_key.div_ceil(2),
         };
         let key = Key {

@@ -30,6 +30,12 @@ pub(super) fn coverage_doubts(
     doubts.extend(Note::incomplete_faults(history).map(|it| DoubtKind::FaultHadNoEffect.because(it)));
     doubts.extend(bypassed_links(history));
     if conduct.cut_short.is_none() {
+        doubts.extend(
+            conduct
+                .missed_step
+                .iter()
+                .map(|it| DoubtKind::SituationMissed.because(it)),
+        );
         doubts.extend(coverage.doubt(plan));
         doubts.extend(sessions::never_moved(history));
         doubts.extend(stopped_writing(history, conduct));

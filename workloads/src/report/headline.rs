@@ -171,7 +171,7 @@ impl Brief {
             let more = operations.len() - MOST_FACTS;
             self.add(
                 "Not listed",
-                [format!("{more} more operations, which report.html shows")],
+                [format!("{more} more operations, which results.json has")],
             );
         }
         // The user's words and the marks in the proof say the same as the checker's sentence.

@@ -54,7 +54,7 @@ fn lines_of(life: &Life, nodes: &[String]) -> Vec<String> {
     let mut by_node = Vec::from_iter(nodes.iter().filter_map(of_node));
     if by_node.len() > NODE_LINES {
         let more = by_node.drain(NODE_LINES - 1..).count();
-        by_node.push(format!("{more} more nodes, which report.html shows"));
+        by_node.push(format!("{more} more nodes, which results.json has"));
     }
     let dated = |it: &Event| format!("at {}, {} {}", Nanos(it.at_ns), it.node, it.text);
     let leaders = Vec::from_iter(of_kind(Leader).map(|it| format!("{} by {}", it.node, Nanos(it.at_ns))));

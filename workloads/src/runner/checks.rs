@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use checker::history::Nanos;
+use parking_lot::Mutex;
 
 use super::rereads::Rereads;
 use crate::analysis::is_mutation;
@@ -22,8 +23,14 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The most reads of one check at one node. The newest keys are kept.
 const MOST_READS: usize = 500;
 
-/// The fault driver sets this to request a check, and the load clears it when the check is over.
-pub(super) type Request = Arc<AtomicBool>;
+/// How the fault driver asks for a check.
+#[derive(Clone, Default)]
+pub(super) struct Request {
+    /// The driver sets this, and the load clears it when the check is over.
+    pub(super) is_due: Arc<AtomicBool>,
+    /// Set if the check is of these nodes only. It then also reads the keys that earlier checks have read.
+    pub(super) nodes: Arc<Mutex<Option<Vec<usize>>>>,
+}
 
 /// Wraps a load and inserts the checks.
 pub(super) struct Checks {
@@ -59,25 +66,31 @@ impl Checks {
         } else {
             Vec::new()
         };
+        let nodes = self.request.nodes.lock().take();
         // Keep only plain reads. Watches and dequeues depend on the state of the load, or change it.
         reads.retain(|read| {
             matches!(read.f, "get" | "read" | "txn" | "scan")
                 && !is_mutation(read.f, &read.value)
-                && !self.checked.contains(&read.key)
+                && (nodes.is_some() || !self.checked.contains(&read.key))
         });
         reads.drain(..reads.len().saturating_sub(MOST_READS));
         // An operation on several keys has an empty `key`, which must not be marked as checked.
         let keys = reads.iter().map(|read| read.key.clone());
-        self.checked.extend(keys.filter(|key| !key.is_empty()));
+        self.checked
+            .extend(keys.filter(|key| !key.is_empty() && nodes.is_none()));
         let deadline = Nanos(now.0 + LIMIT.as_nanos() as u64);
-        let reads = FinalReads::new(|_| reads.clone(), self.nodes, now, PATIENCE, deadline);
+        let of_node = |node| match &nodes {
+            Some(nodes) if !nodes.contains(&node) => Vec::new(),
+            _ => reads.clone(),
+        };
+        let reads = FinalReads::new(of_node, self.nodes, now, PATIENCE, deadline);
         (reads, deadline)
     }
 }
 
 impl Generator for Checks {
     fn next(&mut self, context: Context) -> Next {
-        if self.current.is_none() && self.request.load(Ordering::Relaxed) {
+        if self.current.is_none() && self.request.is_due.load(Ordering::Relaxed) {
             self.current = Some(self.begin(context.now));
         }
         if let Some((reads, deadline)) = &mut self.current {
@@ -87,7 +100,7 @@ impl Generator for Checks {
             }
             if self.reading.is_empty() && (context.now >= *deadline || reads.unread() == 0) {
                 self.current = None;
-                self.request.store(false, Ordering::Relaxed);
+                self.request.is_due.store(false, Ordering::Relaxed);
             }
         }
         self.inner.next(context)
@@ -139,6 +152,7 @@ mod tests {
             operations_per_key: 20,
             appends: false,
             deletes: false,
+            swaps: true,
             repeats: false,
             transactions: false,
         });
@@ -153,14 +167,14 @@ mod tests {
 
         let keys = checks.inner.load.final_reads(0);
         let everywhere = |read: &Invocation| [0, 1].map(|node| (node, read.key.clone()));
-        request.store(true, Ordering::Relaxed);
+        request.is_due.store(true, Ordering::Relaxed);
         assert_eq!(
             perform(&mut checks, 100),
             keys.iter().flat_map(everywhere).collect()
         );
-        assert!(!request.load(Ordering::Relaxed));
+        assert!(!request.is_due.load(Ordering::Relaxed));
 
-        request.store(true, Ordering::Relaxed);
+        request.is_due.store(true, Ordering::Relaxed);
         let second = perform(&mut checks, 100);
         assert!(!second.is_empty() && !second.contains(&(0, keys[0].key.clone())));
     }

@@ -22,6 +22,7 @@ use super::sides::returning;
 use crate::client::Client;
 use crate::cluster::{Cluster, LeaderProber, Member};
 use crate::config::hold::Hold;
+use crate::config::scenario::script_of;
 use crate::config::storm;
 use crate::record::recorder::Recorder;
 use crate::system::{Deployment, System};
@@ -43,9 +44,19 @@ pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deplo
             // Check a hold as a pause of the same target. Its other requirements were checked when the run's settings
             // were validated.
             step.fault = FaultKind::Pause { target: hold.target }.into();
-        } else if storm::parts(&step.fault).is_some() {
+        } else if storm::is_composite(&step.fault) {
             let mut faults = storm::components(&step.fault);
             faults.retain(|fault| !storm::is_composite(fault));
+            if script_of(&step.fault).is_some() {
+                // Its nodes are chosen as it runs, so only the kinds of its faults can be checked.
+                faults.retain(|it| it.kind.action().is_none());
+                for fault in &faults {
+                    nemesis
+                        .can(fault.kind.needs())
+                        .with_context(|| format!("`{}` needs `{fault}`", step.fault))?;
+                }
+                continue;
+            }
             faults.sort_by_key(|fault| nemesis.can(fault.kind.needs()).is_ok());
             // Check the storm through one of its faults: one that the cluster lacks, if there is any.
             step.fault = faults.into_iter().next().with_context(|| {
@@ -65,6 +76,7 @@ pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deplo
         }
         step.fault = step.fault.caused_by(&nodes[0], nodes);
     }
+    plain.steps.retain(|step| script_of(&step.fault).is_none());
     Ok(nemesis.check_plan(&plain)?)
 }
 
@@ -133,7 +145,7 @@ pub(super) struct Events {
     switch: Option<(Arc<Replies>, Vec<NodeId>)>,
     /// For each node that calls another role, a trap that only counts its commands.
     counters: Vec<(NodeId, Arc<ExchangeTrap>)>,
-    client: Client,
+    pub(super) client: Client,
     leaders: Option<LeaderProber>,
     nemesis: Arc<Mutex<Nemesis>>,
     observer: Arc<Observer>,

@@ -44,6 +44,8 @@ struct State {
     claims: BTreeMap<usize, Claim>,
     first_acknowledged: Option<Duration>,
     lost: bool,
+    /// How many reads have succeeded.
+    reads: u64,
 }
 
 /// What a node reports about itself.
@@ -135,6 +137,7 @@ impl Observer {
             stop.send_replace(true);
         }
         let Some((asked, start)) = state.open.remove(&worker) else {
+            state.reads += u64::from(matches!(outcome, Outcome::Ok { .. }));
             return;
         };
         let is_refusal = matches!(outcome, Outcome::Mismatch { .. })
@@ -207,6 +210,20 @@ impl Observer {
         let state = self.state.lock();
         let writers = state.nodes.iter().filter(|(_, it)| it.latest >= Some(since));
         writers.map(|(node, _)| *node).collect()
+    }
+
+    pub(super) fn reads(&self) -> u64 {
+        self.state.lock().reads
+    }
+
+    /// How many writes these nodes have acknowledged.
+    pub(super) fn acknowledged_by(&self, nodes: &[usize]) -> u64 {
+        let state = self.state.lock();
+        nodes
+            .iter()
+            .filter_map(|node| state.nodes.get(node))
+            .map(|it| it.acknowledged)
+            .sum()
     }
 
     /// How many writes were acknowledged in all.

@@ -98,13 +98,6 @@ impl Signals {
         Ok(Self { first })
     }
 
-    /// The state after the signal `name` was received.
-    #[cfg(test)]
-    pub(super) fn after(name: &'static str) -> Self {
-        let (_, first) = watch::channel(Some(name));
-        Self { first }
-    }
-
     /// The name of the first signal, if one was received.
     pub(super) fn came(&self) -> Option<String> {
         self.first.borrow().map(str::to_owned)

@@ -38,6 +38,7 @@ mod range;
 mod requests;
 mod role;
 mod rules;
+pub(crate) mod scenario;
 mod scope;
 mod shipped;
 mod spec;
@@ -239,6 +240,8 @@ pub(crate) fn is_write(f: &str) -> bool {
 #[serde(from = "spec::RawSystem")]
 #[display("{name}: {about}")]
 pub struct System {
+    /// The tables `[scenario.NAME]`.
+    pub(crate) scenarios: scenario::Scenarios,
     /// The name used in histories, reports and folders.
     pub name: String,
     /// One line for `workloads list`.

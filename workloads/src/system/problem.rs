@@ -42,6 +42,8 @@ pub(super) struct Problem {
     pub(super) message: String,
     /// The index of the operation's step, from 0.
     step: usize,
+    /// Its line, if that is known without a search.
+    line: Option<usize>,
 }
 
 impl Problem {
@@ -55,12 +57,20 @@ impl Problem {
             needle: needle.into(),
             message: message.into(),
             step: 0,
+            line: None,
         }
     }
 
     /// Sets the index of the operation's step, from 0.
     pub(super) fn in_step(self, step: usize) -> Self {
         Self { step, ..self }
+    }
+
+    pub(super) fn at_line(self, line: usize) -> Self {
+        Self {
+            line: Some(line),
+            ..self
+        }
     }
 
     /// Converts it to an error with its line number in `text`.
@@ -93,7 +103,7 @@ impl Problem {
         };
         SystemError::Parse {
             path: path.to_owned(),
-            line: found,
+            line: self.line.unwrap_or(found),
             message: format!("{place}{}", self.message),
         }
     }

@@ -145,6 +145,8 @@ pub struct LoadOptions {
     pub appends: bool,
     /// Whether the store can delete.
     pub deletes: bool,
+    /// Whether the store has compare-and-set.
+    pub swaps: bool,
     /// Whether the system deduplicates retried appends.
     pub repeats: bool,
     /// Whether the store has transactions over several keys.
@@ -162,6 +164,7 @@ impl LoadOptions {
             operations_per_key,
             appends: system.operation.contains_key("append"),
             deletes: system.operation.contains_key("delete"),
+            swaps: system.operation.contains_key("cas"),
             repeats: system.operation.get("append").is_some_and(Operation::can_repeat),
             transactions: system.operation.contains_key("txn"),
         }
@@ -370,6 +373,7 @@ mod tests {
             operations_per_key: 40,
             appends: true,
             deletes: true,
+            swaps: true,
             repeats: true,
             transactions: true,
         }

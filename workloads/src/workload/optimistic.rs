@@ -262,6 +262,7 @@ mod tests {
             operations_per_key: 40,
             appends: false,
             deletes: false,
+            swaps: true,
             repeats: false,
             transactions: means == Means::CompareAndSet,
         });

@@ -4,17 +4,21 @@ use super::mix::keys;
 use super::{Workload, plainly};
 use crate::generator::Kind;
 
-/// `get` and `set`.
+/// `get` and `set`. In a store without `cas` it also deletes, because no other workload can.
 pub(super) static REGISTER: Workload = Workload {
     name: "register",
-    about: "get and set on many keys, every written value unique",
+    about: "get and set on many keys, every written value unique; also delete, if there is no cas",
     finds: "stale reads, lost writes, resurrected values",
     often: "every change, 10 s; works with any system",
     model: "kv",
     header: &[],
     needs: &["get", "set"],
     faults: None,
-    load: |options| keys(options, vec![(Kind::Plain, 1)]),
+    load: |options| {
+        let mut kinds = vec![(Kind::Plain, 2)];
+        kinds.extend((options.deletes && !options.swaps).then_some((Kind::Deletable, 1)));
+        keys(options, kinds)
+    },
     speak: plainly,
 };
 
@@ -31,3 +35,22 @@ pub(super) static CAS_REGISTER: Workload = Workload {
     load: |options| keys(options, vec![(Kind::Register, 1)]),
     speak: plainly,
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::system::System;
+    use crate::workload::LoadOptions;
+
+    #[test]
+    fn register_deletes_only_where_no_other_workload_can() {
+        let deletes = |system: &System| {
+            let shares = (REGISTER.load)(&LoadOptions::for_system(system, 1, 4, 100)).shares();
+            shares.iter().any(|(f, _)| *f == "delete")
+        };
+        let mut system = System::find("kvnode").unwrap();
+        assert!(!deletes(&system));
+        system.operation.remove("cas");
+        assert!(deletes(&system));
+    }
+}

@@ -253,6 +253,7 @@ mod tests {
             operations_per_key: 30,
             appends: false,
             deletes: false,
+            swaps: true,
             repeats: false,
             transactions: false,
         })

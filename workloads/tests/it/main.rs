@@ -4,6 +4,7 @@ mod leaky;
 mod leftovers;
 mod patience;
 mod program;
+mod scenarios;
 mod schema;
 
 mod addresses;

@@ -42,9 +42,22 @@ fn correct_store_passes_a_storm_and_two_leaders_are_a_note_by_default() {
         "{out}"
     );
     let executed: Value = serde_json::from_str(&read(dir, "plan.json")).unwrap();
+    let steps = executed["steps"][0]["fault"]["steps"]
+        .as_array()
+        .expect("the storm's steps");
+    assert!(steps.iter().any(|it| it["kill"] == "n1,n2,n3"), "{executed}");
+    assert_eq!(executed["steps"][1], Value::Null);
+    // The record is a plan that takes the same steps.
+    fs::write(dir.join("plan.json"), executed.to_string()).unwrap();
+    let again = expect(
+        dir,
+        &format!("{run} --workload write-once --plan {}/plan.json", dir.display()),
+        0,
+    );
     assert_eq!(
-        [&executed["steps"][0]["fault"], &executed["steps"][1]],
-        [&storm, &Value::Null]
+        again.matches("healed partition").count(),
+        out.matches("healed partition").count(),
+        "{again}"
     );
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use nemesis::fault::Meanwhile;
+use nemesis::fault::script::{Condition, Script, Verb};
 use nemesis::plan::{FaultPlan, FaultStep};
 use nemesis::{FaultKind, FaultSpec, Span, Target};
 use serde::{Deserialize, Serialize};
@@ -110,6 +111,7 @@ impl Recipe {
     pub(crate) fn until(&self, at: Duration) -> Self {
         let mut part = self.clone();
         part.plan.steps.retain_mut(|step| {
+            shorten_script(step, at.saturating_sub(step.at.0) + MARGIN);
             let outcome = step
                 .fault
                 .trigger
@@ -131,13 +133,16 @@ impl Recipe {
         part.lasting(Duration::from_secs_f64(length.as_secs_f64().ceil()).min(longest))
     }
 
-    /// The recipe with a load of this length, and the faults that fit into it. A storm is shortened to fit.
+    /// The recipe with a load of this length, and the faults that fit into it. A storm or a script is shortened to fit.
     pub(crate) fn lasting(&self, length: Duration) -> Self {
         let length = whole_millis(length.max(SHORTEST));
         let mut recipe = self.clone();
         recipe.plan.steps.retain_mut(|step| {
             if storm::parts(&step.fault).is_some() && step.at.0 < length {
                 step.lasting.0 = step.lasting.0.min(length - step.at.0);
+            }
+            if step.at.0 < length {
+                shorten_script(step, length - step.at.0);
             }
             step.at.0 + step.lasting.0 <= length
         });
@@ -184,13 +189,17 @@ impl Recipe {
         self.keeping_kinds(|other| other == kind)
     }
 
-    /// Returns the recipe with only the kinds of fault that `keep` accepts. A storm or a hold combines several kinds,
+    /// Returns the recipe with only the kinds of fault that `keep` accepts. A storm, a hold or a script combines several kinds,
     /// and loses only the parts that `keep` rejects.
     fn keeping_kinds(&self, keep: impl Fn(&str) -> bool) -> Self {
         let mut recipe = self.clone();
         recipe.plan.steps.retain_mut(|step| {
             if let Some(hold) = Hold::of(&step.fault) {
                 step.fault = hold.keeping(&keep).fault();
+                return !storm::components(&step.fault).is_empty();
+            }
+            if let FaultKind::Script(script) = &mut step.fault.kind {
+                keep_kinds(script, &keep);
                 return !storm::components(&step.fault).is_empty();
             }
             let FaultKind::Storm { with } = &mut step.fault.kind else {
@@ -297,6 +306,47 @@ impl Recipe {
         };
         (changed != *self).then_some(changed)
     }
+}
+
+/// Makes a script last at most this long: one with times loses its last steps, and any other some of its rounds.
+fn shorten_script(step: &mut FaultStep, lasting: Duration) {
+    if let FaultKind::Script(script) = &mut step.fault.kind
+        && lasting < step.lasting.0
+    {
+        script
+            .steps
+            .retain(|it| it.options.began.is_none_or(|began| began.0 <= lasting));
+        script.repeat = (f64::from(script.repeat) * lasting.div_duration_f64(step.lasting.0))
+            .ceil()
+            .max(1.0) as u32;
+        step.lasting.0 = whole_millis(lasting);
+    }
+}
+
+/// Removes the steps of the kinds of fault that `keep` rejects. A step that names nodes still does so, and no wait can
+/// rely on the missing faults.
+fn keep_kinds(script: &mut Script, keep: impl Fn(&str) -> bool) {
+    let is_kept =
+        |fault: Option<FaultKind>| fault.is_none_or(|it| keep(fault_kind(&FaultSpec::from(it).label())));
+    let kept = Vec::from_iter(script.faults().into_iter().map(is_kept));
+    let (has_lost, mut kept) = (kept.contains(&false), kept.into_iter());
+    script.steps.retain_mut(|step| {
+        if has_lost
+            && matches!(step.verb, Verb::Await(it) if !matches!(it, Condition::Time(_)))
+            && !step.options.optional
+        {
+            step.options.optional = true;
+            step.options.within.get_or_insert(Span(AFTERMATH * 2));
+        }
+        let is_kept = kept.next().unwrap_or(true);
+        match step.verb.target().filter(|_| step.options.name.is_some()) {
+            Some(target) if !is_kept && step.options.began.is_none() => {
+                step.verb = Verb::Pick(target.clone())
+            }
+            _ => return is_kept,
+        }
+        true
+    });
 }
 
 fn weaken(step: &mut FaultStep) {

@@ -12,6 +12,7 @@ use super::executed::Executed;
 use super::observe::Observation;
 use crate::campaign::{Trial, Verdict};
 use crate::config::schedule::STREAM;
+use crate::system::scenario::PREFIX;
 use crate::verdict::DoubtKind;
 use crate::verdict::search::Contribution;
 
@@ -84,6 +85,14 @@ impl Experiment {
     pub(super) fn must_precede(&self, next: &Self) -> bool {
         let is_continued = |it: Scenario| it.row().is_continued && next.includes(it);
         self.scenarios_within(usize::MAX).any(is_continued)
+    }
+
+    /// The name of the built-in or user's scenario whose steps it takes.
+    pub(super) fn script(&self) -> Option<&str> {
+        match &self.faults {
+            Faults::Paced(name) => name.strip_prefix(PREFIX),
+            Faults::Planned(_) => None,
+        }
     }
 
     /// Whether the run has no faults.

@@ -8,6 +8,7 @@ use nemesis::fault::{DiskFault, Event, HoldPoint, MembershipChange, Side, StormP
 use nemesis::plan::{FaultStep, specs_named};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
 
+use super::described::Runnable;
 use crate::cluster::ClusterSpec;
 pub(super) use crate::config::killed;
 use crate::config::triggers::unsupported;
@@ -41,6 +42,10 @@ pub(super) struct FaultSet {
     pub(super) stops: Vec<FaultSpec>,
     /// For each role that only some nodes have, the process faults of each member.
     pub(super) roles: Vec<Vec<FaultSpec>>,
+    /// For each `[fault.NAME]`, those of its faults that the set has.
+    pub(super) own_faults: Vec<(String, Vec<FaultSpec>)>,
+    pub(super) own_scenarios: Vec<Runnable>,
+    pub(super) built_in_scenarios: Vec<Runnable>,
     /// The parts that a storm may have.
     pub(super) storm: Vec<StormPart>,
     /// Whether the system and its cluster allow the kills that a storm makes ([`StormPart::Kill`]).
@@ -72,6 +77,7 @@ impl FaultSet {
         let holds = all.extract_if(.., |it| matches!(it.kind, FaultKind::Hold { .. }));
         let holds = Vec::from_iter(holds.map(|it| it.kind.family()));
         let named_storms = Vec::from_iter(all.extract_if(.., |it| storm::parts(it).is_some()));
+        all.retain(|it| !matches!(it.kind, FaultKind::Script(_)));
         if !chosen && !spec.is_faultless() {
             all.extend(further(config, &spec, &names, &all));
         }
@@ -145,18 +151,29 @@ impl FaultSet {
                     .flat_map(|it| keepers.iter().map(move |node| at_node(it, node))),
             );
         }
-        for fault in all {
-            let fault = match target(&fault) {
-                // Damage is permanent, so damage to random nodes would soon reach a majority.
-                Some(Target::One | Target::Minority) if is_damage(&fault) => at_node(&fault, &set.names[0]),
-                Some(Target::Named(_)) if !fault.kind.names(&set.names[0]) => fault,
-                Some(_) if config.nodes == 1 => aimed(&fault, Target::All),
-                _ => fault,
-            };
+        let first = set.names[0].clone();
+        let adapted = |fault: FaultSpec| match target(&fault) {
+            // Damage is permanent, so damage to random nodes would soon reach a majority.
+            Some(Target::One | Target::Minority) if is_damage(&fault) => at_node(&fault, &first),
+            Some(Target::Named(_)) if !fault.kind.names(&first) => fault,
+            Some(_) if config.nodes == 1 => aimed(&fault, Target::All),
+            _ => fault,
+        };
+        for fault in all.into_iter().map(adapted) {
             let possible = (config.knows_leader() || !fault.needs_leader()) && spec.cannot(&fault).is_none();
             if possible && set.permits(&fault) && !set.faults.contains(&fault) {
                 set.faults.push(fault);
             }
+        }
+        let deployment = &config.system.deployment;
+        for name in deployment.faults.keys() {
+            let faults = deployment
+                .faults_named(name, config.nodes)
+                .into_iter()
+                .flatten()
+                .map(adapted);
+            let faults = faults.filter(|it| set.faults.contains(it)).collect();
+            set.own_faults.push((name.clone(), faults));
         }
         let stop = |kill: &FaultSpec| {
             let stop = FaultSpec::from(FaultKind::Stop {

@@ -10,6 +10,7 @@ mod avoid;
 mod bursts;
 mod chain;
 mod crash;
+mod described;
 mod executed;
 mod experiment;
 mod faults;
@@ -264,6 +265,9 @@ impl Hunt {
         // get a limit on how far the load may be extended.
         let (limit, time) = match experiment.plan() {
             Some(_) => ("extend-to", left.clamp(length, length * 2 + EXTENSION)),
+            None if experiment.script().is_some() => {
+                ("extend-to", left.min(crate::config::LONGEST_LOAD).max(length))
+            }
             None if length == DEFAULT_RUN && is_exercise => ("extend-to", left.clamp(length, length * 2)),
             None if length == DEFAULT_RUN => {
                 let most = (self.args.budget() / DEFAULT_SHARE).min(crate::config::LONGEST_LOAD);

@@ -12,7 +12,7 @@ use super::load::Style;
 use super::schedule::List;
 use super::search::Item;
 use super::space::Space;
-use super::{avoid, vary, walks};
+use super::{avoid, described, vary, walks};
 use crate::analysis::count;
 use crate::config::hold::Hold;
 use crate::runner::{Untried, mark_as_tried};
@@ -116,10 +116,18 @@ pub(super) fn lists(
         },
         &remedy(List::Scenarios),
     );
+    let (named, tried) = described::reach(&space.sizes[0], past);
+    let named = Row::of_list(
+        "named in the file",
+        named,
+        |it| tried.contains(it),
+        &remedy(List::Scenarios),
+    );
     List::ALL
         .into_iter()
         .filter_map(of_list)
         .chain(workloads)
+        .chain(named)
         .chain(hold_points(past))
         .collect()
 }

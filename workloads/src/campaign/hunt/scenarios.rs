@@ -544,16 +544,28 @@ pub(super) fn membership(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// Runs the operator actions that the system file defines.
+/// Runs the operator actions and the other faults that the system file defines, each at least once.
 pub(super) fn actions(plan: &mut Timeline<'_>) -> Option<()> {
-    let actions = plan.matching(|fault| fault.kind.action().is_some())?;
-    let mut deck = plan.deck(actions);
+    let is_own = |fault: &FaultSpec| {
+        plan.faults
+            .own_faults
+            .iter()
+            .any(|(_, faults)| faults.contains(fault))
+    };
+    let actions = plan.matching(|it| it.kind.action().is_some() || is_own(it) && !is_delicate(it))?;
+    let (mut left, mut deck) = (actions.len(), plan.deck(actions));
     let others = plan.matching(|fault| {
         OF_ONE.iter().any(|name| named(name).contains(fault)) || killed(fault) == Some(Target::All)
     });
     let others = others.filter(|_| plan.round > 0 && plan.chance(0.4));
-    while plan.has_time() || plan.now < ACTIONS {
-        plan.start(deck.next()?, Duration::ZERO);
+    while plan.has_time() || plan.now < ACTIONS || left > 0 {
+        left = left.saturating_sub(1);
+        let fault = deck.next()?;
+        if fault.kind.action().is_some() {
+            plan.start(fault, Duration::ZERO);
+        } else {
+            plan.inject(fault);
+        }
         if let Some(others) = others.as_ref().filter(|_| plan.chance(0.3)) {
             plan.wait(0..100);
             let fault = plan.pick(others);

@@ -39,12 +39,9 @@ pub(super) enum Tries {
 /// What the scheduler knows about an entry.
 pub(super) type Slot = (List, Tries);
 
-/// The fraction of the time that `list` gets. A list's share counts four times while it has an untried entry.
+/// The fraction of the time that `list` gets.
 pub(super) fn share(list: List, slots: &[Slot]) -> f64 {
-    let weight = |list: List| {
-        let least = slots.iter().filter(|it| it.0 == list).map(|it| it.1).min();
-        least.map_or(0, |tries| list.share() * if tries == Tries::None { 4 } else { 1 })
-    };
+    let weight = |list: List| list.share() * u32::from(slots.iter().any(|it| it.0 == list));
     f64::from(weight(list)) / f64::from(List::ALL.map(weight).iter().sum::<u32>().max(1))
 }
 
@@ -103,10 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn untried_entries_quadruple_the_share_of_their_list() {
+    fn untried_entries_take_no_time_from_other_lists() {
         let mut slots = vec![(Scenarios, Tries::None); 100];
         slots.extend([(Storms, Tries::Some(1)), (Holds, Tries::Some(1))]);
-        assert_eq!(spend(slots, [10; 3], 110), [800, 200, 100]);
+        assert_eq!(spend(slots, [10; 3], 100), [400, 400, 200]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
+use super::described;
 use super::faults::{FaultSet, is_damage};
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::{LeftOut, SHAPING_FLAGS, Settings, duration, of_a_dependency, prefers_write_once};
@@ -110,9 +111,22 @@ impl Space {
         let sets = (usable.iter())
             .map(|(_, config)| FaultSet::of(config, chosen, !args.no_triggers, excluded.clone()));
         let mut sizes: Vec<FaultSet> = sets.collect::<Result<_>>()?;
+        let mut refused = Vec::new();
         for (set, (probe, config)) in sizes.iter_mut().zip(&usable) {
             set.standard = standard_faults(set, probe, config);
+            refused.extend((!chosen).then(|| described::add_scenarios(set, probe, config)));
         }
+        let mut refused = refused.into_iter().next().unwrap_or_default();
+        let unused = sizes[0]
+            .own_faults
+            .iter()
+            .filter(|(name, faults)| faults.is_empty() && !except.contains(name));
+        let why = "this cluster or [scope] does not allow it in a hunt; `run --nemesis NAME` tries it";
+        refused.extend(
+            unused
+                .filter(|_| !chosen)
+                .map(|(name, _)| (name.clone(), why.to_owned())),
+        );
         if config.nodes > 1 {
             // Try a single node only if the system survives an outage, which every crash of that node is. Do not damage
             // the files of clusters below three nodes, which lack the replicas to repair them from.
@@ -145,11 +159,25 @@ impl Space {
                     .is_on_loopback()
                     .then(|| (NOT_ON_LOOPBACK.to_owned(), loopback_reason())),
             );
+        let workloads = workloads(&probe, &config, &except);
+        let is_sent = |f: &str| {
+            workloads
+                .iter()
+                .any(|it| it.operations.contains(&f) || it.workload.needs(f))
+        };
+        if config.own.is_none() && !typed.contains_key("workload") {
+            let unsent = BASIC
+                .into_iter()
+                .filter(|f| system.operation.contains_key(*f) && !is_sent(f));
+            let why = "no workload of this hunt sends it; see `workloads list`";
+            refused.extend(unsent.map(|f| (format!("operation {f}"), why.to_owned())));
+        }
         let mut pins = typed.clone();
         pins.remove("nemesis");
         Ok(Self {
-            workloads: workloads(&probe, &config, &except),
+            workloads,
             skipped: notes
+                .chain(refused)
                 .chain(except.iter().map(|name| (name.clone(), "excluded".to_owned())))
                 .collect(),
             has_client_program: system.client.is_some(),

@@ -11,6 +11,8 @@ use crate::config::storm::{ROUNDS, mix};
 
 /// The shortest and the longest storm. A system that is slow to elect or to start gets longer ones.
 const LENGTHS: (Duration, Duration) = (Duration::from_secs(12), Duration::from_secs(60));
+/// The least length of a storm after the first two of its kind. Some bugs need the logs that many changes of leader leave.
+const LATER: Duration = Duration::from_secs(30);
 /// The storm of [`saves`] lasts as long as this many operations take, so that some node takes a snapshot.
 const SAVED_OPERATIONS: u32 = 1000;
 
@@ -61,7 +63,15 @@ fn time_for_all_rounds(plan: &Timeline<'_>) -> Duration {
 fn start(plan: &mut Timeline<'_>, mut with: Vec<StormPart>, least: Duration) -> Option<()> {
     with.retain(|part| plan.faults.storm.contains(part));
     with.contains(&Partition).then_some(())?;
-    let lasting = least.max(plan.pace.overhead * 3).clamp(LENGTHS.0, LENGTHS.1);
+    let later = if plan.round > 1 {
+        LATER.min(plan.space.budget / 4)
+    } else {
+        Duration::ZERO
+    };
+    let lasting = least
+        .max(later)
+        .max(plan.pace.overhead * 3)
+        .clamp(LENGTHS.0, LENGTHS.1);
     plan.start(FaultKind::Storm { with }.into(), lasting);
     Some(())
 }

@@ -163,7 +163,8 @@ impl<'a> Summary<'a> {
             .map(|(run, entry)| HuntFinding::of(run, entry, out))
             .collect();
         let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
-        let gaps = Gaps::of(hunt, past, &items, needed(List::Scenarios));
+        let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
+        let gaps = Gaps::of(hunt, past, &items, needed_s);
         let (grade, mut sentence) = verdict(past, crash.as_ref(), &gaps, end);
         let verdict = HuntVerdict::from(grade);
         let found = past
@@ -171,7 +172,6 @@ impl<'a> Summary<'a> {
             .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
         let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
-        let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
         let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget().as_secs_f64())
         {
             _ if verdict == HuntVerdict::Invalid && !args.keep_going => "use --keep-going".to_owned(),
@@ -187,7 +187,7 @@ impl<'a> Summary<'a> {
                 None if end == End::Finished && verdict != HuntVerdict::Invalid => {
                     "see the reports of the unknown runs".to_owned()
                 }
-                needed => remedy(needed),
+                _ => remedy(needed_s),
             }),
         );
         let mut others = reach::situations(space, past, &more);
@@ -393,7 +393,7 @@ pub(super) struct Gaps {
 }
 
 impl Gaps {
-    /// `needed_s` is the budget that suffices for all scenarios.
+    /// `needed_s` is the budget that suffices to try everything once.
     fn of(hunt: &Hunt, past: &[Entry], items: &[Item<'_>], needed_s: Option<f64>) -> Self {
         let missed = Vec::from_iter(items.iter().filter(|it| it.is_classic && !it.is_done));
         let failure = past.iter().rfind(|it| !it.is_conclusive() && !it.is_cut_short());
@@ -552,7 +552,9 @@ fn advised_minutes(seconds: f64) -> f64 {
 
 /// The name of a run in the progress display.
 pub(super) fn label(experiment: &Experiment) -> String {
-    let mut scenarios = experiment.scenario.to_string();
+    let mut scenarios = experiment
+        .script()
+        .map_or_else(|| experiment.scenario.to_string(), str::to_owned);
     if !experiment.later.is_empty() {
         scenarios += &format!(" +{}", experiment.later.len());
     }

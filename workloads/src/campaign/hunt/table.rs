@@ -10,7 +10,7 @@ use super::pace::{Failover, Pace};
 use super::schedule::List;
 use super::space::{Space, Supported};
 use super::timeline::Timeline;
-use super::{bursts, holds, scenarios, storms, timeouts, triggered, walks};
+use super::{bursts, described, holds, scenarios, storms, timeouts, triggered, walks};
 use crate::workload::Stress;
 
 /// What a system must have for a row to apply, besides support for the faults in the row's plan.
@@ -125,6 +125,9 @@ const CHECKED_SWEEP: Row = Row {
     ..SWEEP
 };
 
+/// The row of the user's scenarios.
+const OWN: &str = "own";
+
 const QUIET_PERIOD: &[(&str, &str)] = &[("quiet-period", scenarios::QUIET_PERIOD)];
 
 /// The first row is the first run of a hunt.
@@ -134,6 +137,7 @@ static TABLE: &[Row] = {
     &[
         Row { name: "measure",       plan: Any(scenarios::measure), list: None, is_chained: false, ..SCENARIO },
 
+        Row { name: OWN,             plan: Any(described::own_scenario), is_first: |_| true, turns: |space, _, _| space.sizes[0].own_scenarios.len(), ..ALONE },
         Row { name: "role",          plan: Steps(scenarios::role), is_first: |_| true, turns: |space, _, _| space.sizes[0].roles.len(), ..ALONE },
         Row { name: "quiet",         plan: Any(scenarios::calm), style: Races, offers: Some(Stress::Races), ..CLASSIC },
         Row { name: "outage",        plan: Steps(scenarios::outage), style: Writes, sizes: UsualAndSingle, ..CLASSIC },
@@ -142,6 +146,7 @@ static TABLE: &[Row] = {
         Row { name: "lagging",       plan: Steps(scenarios::lagging), needs: Replicas, style: Fill, offers: Some(Stress::Lag), ..CLASSIC },
         Row { name: "lull",          plan: Steps(scenarios::lull), needs: Replicas, flags: QUIET_PERIOD, ..CLASSIC },
         Row { name: "survey",        plan: Steps(scenarios::survey), is_continued: true, ..SCENARIO },
+        Row { name: "built-in",      plan: Any(described::built_in_scenario), needs: Takeover, style: Storm, prefers: Space::is_for_storms, ..ALONE },
         Row { name: "membership",    plan: Steps(scenarios::membership), ..SCENARIO },
         Row { name: "actions",       plan: Steps(scenarios::actions), offers: Some(Stress::Actions), ..SCENARIO },
         Row { name: "clocks",        plan: Steps(scenarios::clocks), ..SCENARIO },
@@ -215,6 +220,10 @@ impl Scenario {
     /// The scenario of a hunt's first run, which measures the system.
     pub(super) fn first() -> Self {
         Self(TABLE[0].name)
+    }
+
+    pub(super) fn is_own(self) -> bool {
+        self.0 == OWN
     }
 
     pub(super) fn all() -> impl Iterator<Item = Self> {

@@ -19,7 +19,7 @@ pub(super) fn applies(space: &Space) -> bool {
     !is_fixed && config.is_in_lab()
 }
 
-/// Chooses random values for the system's parameters in a repeated run. Returns those that differ from the defaults.
+/// Chooses random values for the system's parameters. Returns those that differ from the defaults.
 pub(super) fn draw(space: &Space, workload: &Supported, random: &mut Random) -> Params {
     let (config, vary) = (&space.config, &space.config.system.vary);
     if !applies(space) {

@@ -62,6 +62,7 @@ impl<'a> Simulation<'a> {
             operations_per_key,
             appends: true,
             deletes: true,
+            swaps: true,
             repeats: false,
             transactions: false,
         };

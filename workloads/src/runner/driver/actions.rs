@@ -7,6 +7,7 @@ use nemesis::{Applied, FaultKind, FaultSpec, NodeId, PendingAction, Target};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{Before, Driver, LEADERLESS, Turn, Waiting};
+use crate::config::storm::STEP_DOWN;
 
 /// How long a trapped call waits for its action to reach the node. It cannot wait for the action's end, which may need
 /// the disk.
@@ -65,7 +66,7 @@ pub(super) fn runs_in_background(fault: &FaultSpec) -> bool {
     fault.kind.action().is_some_and(|name| name != DELETE_POD)
 }
 
-/// A running operator action that a storm or a hold has started. It has no step of its own in the executed plan.
+/// A running operator action that a script or a hold has started. It has no step of its own in the executed plan.
 pub(super) struct Action(FaultSpec, JoinHandle<PendingAction>);
 
 impl Action {
@@ -75,9 +76,9 @@ impl Action {
 }
 
 impl Driver<'_> {
-    /// Starts the operator action `name` in the background. It runs on `node` if the system file does not define it, or
+    /// The operator action `name`. It runs on `node` if the system file does not define it, or
     /// if its target is `One`, `Minority` or `Followers`. Otherwise it keeps the target from the system file.
-    pub(super) async fn begin_action(&self, name: &str, node: usize) -> Option<Action> {
+    pub(super) fn action_at(&self, name: &str, node: usize) -> FaultSpec {
         let config = self.run.config;
         let of_file = config
             .system
@@ -95,25 +96,43 @@ impl Driver<'_> {
         if let Some(target @ (Target::One | Target::Minority | Target::Followers)) = fault.kind.target_mut() {
             *target = self.target_of([node]);
         }
+        fault
+    }
+
+    /// Starts an action in the background. While it lacks a leader, it is tried again until `deadline`.
+    pub(super) async fn begin_action_of(
+        &self,
+        fault: FaultSpec,
+        turn: u64,
+        deadline: Duration,
+    ) -> Option<Action> {
+        if fault.kind.action() == Some(STEP_DOWN)
+            && !self.run.config.system.deployment.faults.contains_key(STEP_DOWN)
+        {
+            self.run.nemesis.lock().define_handover(STEP_DOWN);
+        }
         let (action, _) = self
-            .attempt(&fault, self.number, self.now(), PendingAction::prepare)
+            .attempt(&fault, turn, deadline, PendingAction::prepare)
             .await?;
         Some(Action(fault, spawn_blocking(move || action.perform())))
     }
 
     /// Waits for an action to finish, and records it. `interrupted_by` names what may have disrupted the action, such
-    /// as a hold. If it is given, a failure of the action is expected.
-    pub(super) async fn end_action(&self, action: Option<Action>, interrupted_by: Option<&str>) {
-        let Some(Action(fault, task)) = action else { return };
+    /// as a hold. If it is given, a failure of the action is expected. Returns whether it succeeded.
+    pub(super) async fn end_action(&self, action: Option<Action>, interrupted_by: Option<&str>) -> bool {
+        let Some(Action(fault, task)) = action else {
+            return false;
+        };
         let mut action = task.await.expect("an action does not panic");
         if let Some(cause) = interrupted_by {
             (self.pacing.cluster.nodes.iter()).for_each(|node| action.interrupted(node, cause));
         }
         let nemesis = self.run.nemesis.clone();
         let finished = spawn_blocking(move || action.finish(&mut nemesis.lock())).await;
-        if let Err(error) = finished.expect("the nemesis does not panic") {
-            self.refuse(&fault, error.to_string());
-        }
+        let finished = finished.expect("the nemesis does not panic");
+        finished
+            .inspect_err(|error| self.refuse(&fault, error.to_string()))
+            .is_ok()
     }
 
     /// Whether the next fault must wait for a running action. A step of a plan waits only if it is the same action,

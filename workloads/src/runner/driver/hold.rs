@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::backend::latch::Caught;
+use nemesis::fault::script::Load;
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
 use nemesis::{ArmedHold, FaultId, FaultKind, FaultSpec, Target};
 use tokio::task::spawn_blocking;
@@ -47,7 +48,7 @@ impl Driver<'_> {
     ) {
         let mut storm = self.begin_storm(turn, &[StormPart::Partition]).await;
         if step.uses(StormPart::Partition) {
-            self.set_storm(true, true);
+            self.set_storm(true);
             self.learn_failover(&mut storm).await;
         }
         let (mut functions, problem) = match self.prepare_functions(&storm, step).await {
@@ -55,7 +56,7 @@ impl Driver<'_> {
             Err(why) => (None, Some(why)),
         };
         let (mut held, mut misses, waited, steps) = (0, 0, self.waited, self.executed.len());
-        while problem.is_none() && !self.is_cut_short(&storm) && misses < ATTEMPTS {
+        while problem.is_none() && !self.is_cut_short(&storm.stage) && misses < ATTEMPTS {
             self.announce_extension(self.now());
             let (hold, due) = match &functions {
                 Some(functions) => functions.next(),
@@ -92,7 +93,7 @@ impl Driver<'_> {
                 break;
             }
         }
-        self.set_storm(false, false);
+        self.set_storm(false);
         let why = problem.unwrap_or_else(|| match self.executed.len() == steps {
             true => "the load ended first; increase --time-limit".to_owned(),
             false => format!("no node reached that point during {}", step.during),
@@ -161,7 +162,7 @@ impl Driver<'_> {
         ready: &impl Fn() -> F,
     ) -> (HoldResult, Hold) {
         (self.number, storm.misses) = (self.number + 1, 0);
-        self.set_storm(true, true);
+        self.set_storm(true);
         let (node, watched) = self.choose_nodes(storm, &mut hold).await;
         let fault = Hold {
             target: watched,
@@ -186,7 +187,8 @@ impl Driver<'_> {
         // A hold without a `meanwhile` event waits until the end of its step for a node to reach its point.
         let rest = storm.end.saturating_sub(self.now()).max(SETTLE);
         let more = if hold.meanwhile.is_empty() { rest } else { SETTLE };
-        self.await_condition(storm, more, || caught().is_some()).await;
+        self.await_condition(&storm.stage, more, || caught().is_some())
+            .await;
 
         let nodes = &self.pacing.cluster.nodes;
         let held = caught().and_then(|caught| nodes.iter().position(|it| *it == caught.node));
@@ -300,7 +302,7 @@ impl Driver<'_> {
     ) {
         let (target, mut crash, mut second) = (self.target_of([node]), None, None);
         let during = match hold.meanwhile.first() {
-            _ if self.is_cut_short(storm) => None,
+            _ if self.is_cut_short(&storm.stage) => None,
             Some(Meanwhile::LeaderChange) => Some(During::Election),
             Some(Meanwhile::Again) => Some(hold.during.clone()),
             Some(Meanwhile::Action(name)) => Some(During::Action(name.clone())),
@@ -309,7 +311,7 @@ impl Driver<'_> {
             Some(Meanwhile::Load) if hold.is_of_function() => {
                 let (observer, limit) = (&self.run.observer, self.run.config.timeout / 2);
                 let enough = observer.acknowledged() + WRITES;
-                self.await_condition(storm, limit, || observer.acknowledged() >= enough)
+                self.await_condition(&storm.stage, limit, || observer.acknowledged() >= enough)
                     .await;
                 None
             }
@@ -368,7 +370,9 @@ impl Driver<'_> {
             let has_stalled = self.now().saturating_sub(storm.since) >= SHORTEST_GAP;
             self.heal(storm).await;
             match others.next() {
-                Some(other) if is_guess && !has_stalled && !self.is_cut_short(storm) => subject = other,
+                Some(other) if is_guess && !has_stalled && !self.is_cut_short(&storm.stage) => {
+                    subject = other
+                }
                 _ => return situation,
             }
         }
@@ -385,14 +389,14 @@ impl Driver<'_> {
         ready: &impl Fn() -> F,
     ) {
         let healed = self.now();
-        self.set_storm(false, false);
+        self.set_storm(false);
         if !self.await_ready(ready).await || !self.await_writes(healed).await {
             return;
         }
         self.audit().await;
         self.read_through(storm, hold, node).await;
         let has_crashed = matches!(hold.meanwhile[..], [Meanwhile::Kill | Meanwhile::PowerFailure]);
-        if hold.with.contains(&StormPart::Kill) && !has_crashed && !self.is_cut_short(storm) {
+        if hold.with.contains(&StormPart::Kill) && !has_crashed && !self.is_cut_short(&storm.stage) {
             self.restart(self.target_of([node])).await;
             self.await_ready(ready).await;
             self.read_through(storm, hold, node).await;
@@ -403,18 +407,25 @@ impl Driver<'_> {
     /// because many systems serve no reads from a follower's state. With `--check-gap`, also waits for reads through
     /// every node.
     async fn read_through(&mut self, storm: &mut Storm, hold: &Hold, node: usize) {
-        if hold.with.contains(&StormPart::Partition) && !self.is_cut_short(storm) {
-            self.set_storm(true, true);
+        if hold.with.contains(&StormPart::Partition) && !self.is_cut_short(&storm.stage) {
+            self.set_storm(true);
             let round = storm.rounds.around(node, self.latest_leader(storm));
             self.play(storm, &round).await;
             let round = storm.rounds.succession(node);
             self.play(storm, &round).await;
             self.heal(storm).await;
-            self.set_storm(false, false);
+            self.set_storm(false);
         }
         if self.run.config.check_gap.is_some() && self.await_writes(self.now()).await {
             self.await_check().await;
         }
+    }
+
+    /// Whether the load follows the leaders, and partitions hold their packets, as in a storm.
+    fn set_storm(&self, is_on: bool) {
+        self.set_load(Load::Usual);
+        self.set_load(if is_on { Load::Leaders } else { Load::Usual });
+        self.hold_packets(is_on);
     }
 
     /// Waits until all nodes are ready. Returns false if they are not, or if the load ends first.

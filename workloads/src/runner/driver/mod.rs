@@ -5,9 +5,12 @@
 mod actions;
 mod background;
 mod hold;
+mod interpreter;
 mod recovery;
 mod situation;
+mod stage;
 mod storm;
+mod waits;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,9 +18,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use nemesis::fault::grudge::ShapeError;
+use nemesis::fault::script::Script;
 use nemesis::fault::{Event, Trigger};
 use nemesis::plan::FaultStep;
-use nemesis::{Applied, FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
+use nemesis::{Applied, FaultKind, FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -87,7 +91,7 @@ pub(super) struct Driver<'a> {
     failed: Vec<usize>,
     /// What was applied, and when.
     executed: Vec<FaultStep>,
-    /// The triggered faults with their outcomes, by index in `executed`.
+    /// The triggered faults with their outcomes, and the scripts as they were executed, by index in `executed`.
     outcomes: Vec<(usize, FaultSpec)>,
     /// The number of the next step in `plan.json`. It seeds the nemesis' choice of nodes.
     number: u64,
@@ -348,6 +352,21 @@ impl<'a> Driver<'a> {
         self.pacing.is_calm() && self.actions.is_empty()
     }
 
+    /// Notes that the storm or script of `turn`, which began at `began`, has ended. The plan gets the script that was executed.
+    fn end_script(
+        &mut self,
+        turn: &Turn,
+        (step, began): (usize, Duration),
+        executed: Script,
+        shortfall: Option<String>,
+    ) {
+        self.named.stormed(&turn.fault, shortfall);
+        self.number += 1;
+        self.executed[step].lasting = Span(whole_millis(self.now() - began));
+        self.outcomes.push((step, FaultKind::Script(executed).into()));
+        self.pacing.started(turn, self.now().saturating_sub(turn.lasting));
+    }
+
     fn stopped(&self) -> bool {
         *self.run.stop.borrow()
     }
@@ -394,11 +413,12 @@ impl<'a> Driver<'a> {
             return self.start_action(turn).await;
         }
         if storm_config::is_composite(&turn.fault) {
-            match Hold::of(&turn.fault) {
-                Some(hold) => self.hold(&turn, &hold, ready).await,
-                None => {
+            match (&turn.fault.kind, Hold::of(&turn.fault)) {
+                (FaultKind::Script(script), _) => self.run_script(&turn, script).await,
+                (_, Some(hold)) => self.hold(&turn, &hold, ready).await,
+                _ => {
                     self.storm(&turn, storm_config::parts(&turn.fault).unwrap_or_default())
-                        .await;
+                        .await
                 }
             }
             if self.is_calm() {
@@ -682,9 +702,9 @@ impl<'a> Driver<'a> {
     /// Asks the load to read its keys through every node (`--check-gap`). Waits for those reads, and then for new
     /// writes.
     async fn await_check(&mut self) {
-        self.check.store(true, Ordering::Relaxed);
+        self.check.is_due.store(true, Ordering::Relaxed);
         let end = self.now() + checks::LIMIT;
-        while self.check.load(Ordering::Relaxed) && self.observe() < end && !self.stopped() {
+        while self.check.is_due.load(Ordering::Relaxed) && self.observe() < end && !self.stopped() {
             self.sleep_until(self.now() + TICK).await;
         }
         self.await_fresh_writes().await;

@@ -9,7 +9,7 @@ use nemesis::{FaultKind, NodeState};
 
 use super::{Driver, TICK};
 use crate::analysis::{NEEDS_REPAIR, Note};
-use crate::config::killed;
+use crate::config::{killed, storm};
 use crate::finding::fault_kind;
 use crate::runner::audit::{Obstacle, Occasion, Progress};
 
@@ -35,7 +35,11 @@ impl Driver<'_> {
     }
 
     pub(super) fn needs_repair(&self) -> bool {
-        (self.executed.iter()).any(|step| NEEDS_REPAIR.contains(&fault_kind(&step.fault.label())))
+        let mut faults = self
+            .executed
+            .iter()
+            .flat_map(|step| storm::components(&step.fault));
+        faults.any(|fault| NEEDS_REPAIR.contains(&fault_kind(&fault.label())))
     }
 
     /// Whether a fault is active, including one that a user has injected or that lasts until the final heal.
@@ -113,6 +117,7 @@ impl Driver<'_> {
                     | FaultKind::HoldFsync { .. }
                     | FaultKind::Hold { .. }
                     | FaultKind::Storm { .. }
+                    | FaultKind::Script(_)
             );
             stops || killed(&turn.fault).is_some()
         })

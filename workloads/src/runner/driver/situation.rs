@@ -81,7 +81,7 @@ impl Driver<'_> {
     /// Waits for this many more acknowledged writes, for a limited time.
     pub(super) async fn await_more_writes(&self, storm: &Storm, count: u64) {
         let enough = self.run.observer.acknowledged() + count;
-        self.await_condition(storm, WRITES_WITHIN, || {
+        self.await_condition(&storm.stage, WRITES_WITHIN, || {
             self.run.observer.acknowledged() >= enough
         })
         .await;
@@ -114,7 +114,7 @@ impl Driver<'_> {
                 self.await_more_writes(storm, self.missed_writes).await;
                 // Restart the other nodes, to force a snapshot transfer. Many systems keep a long log in memory, but
                 // after a restart have only the entries since their last snapshot.
-                if hold.uses(StormPart::Kill) && !self.is_cut_short(storm) {
+                if hold.uses(StormPart::Kill) && !self.is_cut_short(&storm.stage) {
                     self.restart(self.target_of(self.all_but(node))).await;
                     self.await_more_writes(storm, 1).await;
                 }
@@ -145,7 +145,7 @@ impl Driver<'_> {
             }
             During::Restart => self.watch_node(Event::Rejoin, node).await,
             During::Action(name) => self
-                .begin_action(name, node)
+                .begin_action_of(self.action_at(name, node), self.number, self.now())
                 .await
                 .map(|it| Sign::Action(it.into())),
             _ => Some(Sign::Writes(self.run.observer.acknowledged() + WRITES)),
@@ -190,7 +190,7 @@ impl Driver<'_> {
             During::Snapshot | During::Restart => limit + self.pacing.cluster.startup,
             _ => WRITES_WITHIN / 2,
         };
-        self.await_condition(storm, timeout, || {
+        self.await_condition(&storm.stage, timeout, || {
             is_enough() || self.has_happened(storm, situation)
         })
         .await;

@@ -1,28 +1,21 @@
-//! Carries out a storm. The history gets each of its faults, and the executed plan gets one step for all of them.
+//! Turns the rounds of a storm into steps for the interpreter. The executed plan gets those steps, so that a replay
+//! takes them again.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use nemesis::backend::lab::Catcher;
+use nemesis::fault::script::{Condition, Load, Point, Script, Step, Verb};
 use nemesis::fault::{HoldPoint, MembershipChange, StormPart};
-use nemesis::{ArmedHold, FaultId, FaultKind, FaultSpec, Span, Target};
-use parking_lot::Mutex;
+use nemesis::{FaultKind, NodeId, Span, Target};
 
 use super::Driver;
-use super::actions::Action;
-use super::recovery::CALM_START;
-use crate::analysis::{Isolation, Note};
+use super::stage::Stage;
 use crate::config::schedule::Turn;
 use crate::config::storm::{ROUNDS, STEP_DOWN};
 use crate::runner::pacing::whole_millis;
 use crate::runner::storm::rounds::{Change, Progress, Round, Rounds};
 use crate::runner::storm::saves::Saves;
-use crate::runner::storm::traffic::Traffic;
 use crate::runner::takeover::SHORTEST_GAP;
-use crate::simulation::guest;
 
-/// How often a round checks its progress.
-const POLL: Duration = Duration::from_millis(2);
 /// A storm of fewer rounds is incomplete.
 const FEWEST_ROUNDS: u32 = 3;
 /// The shortest time that a round waits for progress.
@@ -30,21 +23,25 @@ const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The part of a node's startup time that [`can_afford_restart`] treats as free, because a storm would wait about as
 /// long for an election anyway.
 const QUICK_START: Duration = Duration::from_secs(2);
-/// The number of reads that [`Progress::Reads`] waits for.
-const READS: u32 = 20;
 /// How long a round waits, once its majority is serving, for a node to reach an untried step of saving its state: until
 /// this many writes are acknowledged or this much time has passed.
 const SAVE_WITHIN: (u64, Duration) = (400, Duration::from_secs(12));
+/// The number of reads that [`Progress::Reads`] waits for.
+const READS: u64 = 20;
+/// How much longer a replay waits for the call at which the storm has killed a node.
+const SAVE_AGAIN: Duration = Duration::from_secs(3);
 
-/// The state of a storm in progress.
+/// The state of a storm in progress. Its faults and points have a new name each.
 pub(super) struct Storm {
     pub(super) rounds: Rounds,
+    pub(super) stage: Stage,
     /// The faults of the current round, and the current delay.
-    active: Vec<FaultId>,
-    delay: Option<FaultId>,
-    late: Vec<LateConnection>,
-    /// The latest leadership handover action, kept until its result is recorded.
-    handover: Option<Action>,
+    active: Vec<NodeId>,
+    delay: Option<NodeId>,
+    /// The holds of connections, each with the number of half rounds until it is released.
+    late: Vec<(NodeId, u32)>,
+    /// The nodes that the last round has left together.
+    majority: Vec<usize>,
     /// When the current round began.
     pub(super) since: Duration,
     /// How long each round took that made progress, in ascending order.
@@ -53,20 +50,11 @@ pub(super) struct Storm {
     failover: Option<Duration>,
     /// How many rounds in a row have made none.
     pub(super) misses: u32,
-    /// When the storm should end, and when the load ends at the latest.
+    /// When the storm should end.
     pub(super) end: Duration,
-    deadline: Duration,
-    saves: Arc<Mutex<Saves>>,
     /// How many nodes were killed while they saved.
     save_kills: u32,
-}
-
-/// A hold that delays a connection between two nodes. It may not have caught a connection yet.
-struct LateConnection {
-    hold: ArmedHold,
-    fault: FaultSpec,
-    /// The number of half rounds until the hold is released.
-    left: u32,
+    names: u32,
 }
 
 impl Storm {
@@ -77,6 +65,10 @@ impl Storm {
             (LEAST_TIMEOUT.max(*usual * 3).max(failover * 2) * (1 << self.misses.min(8))).min(limit)
         })
     }
+
+    fn target(&self, nodes: &[usize]) -> Target {
+        Target::Named(self.rounds.names(nodes))
+    }
 }
 
 /// Whether a storm can afford another restart: all its restarts, including that one, may cost at most half of the
@@ -85,38 +77,63 @@ fn can_afford_restart(restarts: u32, startup: Duration, elapsed: Duration) -> bo
     startup.saturating_sub(QUICK_START) * (restarts + 1) <= elapsed / 2
 }
 
+/// A step that waits for `condition`, for a limited time.
+fn wait(condition: Condition, within: Duration) -> Step {
+    let mut step = Step::from(Verb::Await(condition));
+    step.options.within = Some(Span(whole_millis(within)));
+    step
+}
+
 impl Driver<'_> {
-    /// Returns the initial state of a storm with these `parts`, and switches the clients to the storm's routing of
-    /// requests.
+    /// Returns the initial state of a storm with these `parts`, and has the load follow the leaders.
     pub(super) async fn begin_storm(&mut self, turn: &Turn, parts: &[StormPart]) -> Storm {
-        if self.executed.is_empty() && self.await_writes(Duration::ZERO).await {
-            self.measure_widths(self.now() + CALM_START.min(turn.lasting / 6))
-                .await;
-        }
-        let (config, began, cluster) = (self.run.config, self.now(), &self.pacing.cluster);
-        let storm = Storm {
-            rounds: Rounds::new(parts, &cluster.nodes, config.seed ^ self.number.rotate_left(32)),
+        let stage = self.new_stage(turn).await;
+        let (config, nodes) = (self.run.config, &self.pacing.cluster.nodes);
+        let mut storm = Storm {
+            rounds: Rounds::new(parts, nodes, config.seed ^ self.number.rotate_left(32)),
             active: Vec::new(),
             delay: None,
             late: Vec::new(),
-            handover: None,
-            since: began.saturating_sub(LEAST_TIMEOUT),
+            majority: Vec::from_iter(0..nodes.len()),
+            since: stage.began.saturating_sub(LEAST_TIMEOUT),
             takeovers: Vec::new(),
             failover: None,
             misses: 0,
-            end: began + turn.lasting,
-            deadline: config.longest_load().saturating_sub(self.pacing.schedule.calm),
-            saves: Arc::default(),
+            end: stage.began + turn.lasting,
             save_kills: 0,
+            names: 0,
+            stage,
         };
-        self.set_storm(true, parts.contains(&StormPart::Hold));
+        self.take(&mut storm, Verb::Load(Load::Leaders)).await;
+        self.take(&mut storm, Verb::HoldPackets(parts.contains(&StormPart::Hold)))
+            .await;
         storm
+    }
+
+    /// Takes a step, and returns whether it succeeded. A storm goes on in any case.
+    async fn take(&mut self, storm: &mut Storm, step: impl Into<Step>) -> bool {
+        let mut step = step.into();
+        step.options.optional = true;
+        self.perform(&mut storm.stage, &step).await.is_ok()
+    }
+
+    /// Takes a step under a new name, and returns that name if it succeeded.
+    async fn take_named(&mut self, storm: &mut Storm, step: impl Into<Step>) -> Option<NodeId> {
+        let mut step = step.into();
+        storm.names += 1;
+        step.options.name = format!("f{}", storm.names).parse().ok();
+        step.options
+            .name
+            .clone()
+            .filter(|_| true)
+            .zip(self.take(storm, step).await.then_some(()))
+            .map(|it| it.0)
     }
 
     /// Runs the storm of `turn` to its end. No other fault starts or ends meanwhile.
     pub(super) async fn storm(&mut self, turn: &Turn, parts: &[StormPart]) {
         let mut storm = self.begin_storm(turn, parts).await;
-        let (config, began) = (self.run.config, self.now());
+        let (config, began) = (self.run.config, storm.stage.began);
         let step = self.add_step(began, &turn.fault, turn.lasting);
         let kills_at_saves = parts.contains(&StormPart::KillAtSave);
         let fewest = if self.pacing.is_paced() && !kills_at_saves {
@@ -127,7 +144,7 @@ impl Driver<'_> {
         self.measure_failover(&mut storm).await;
         let mut restarts = 0;
         // More rounds do not help a system that has stopped making progress.
-        while !self.is_cut_short(&storm)
+        while !self.is_cut_short(&storm.stage)
             && (self.now() < storm.end
                 || storm.rounds.count < fewest && storm.misses as usize <= storm.takeovers.len().min(1))
         {
@@ -140,14 +157,13 @@ impl Driver<'_> {
             if round.until == Progress::Reads && !config.follows_storms() {
                 round.until = Progress::Write;
             }
+            self.note_leader(&mut storm);
             match kills_at_saves {
                 true => self.kill_at_save(&mut storm, &round).await,
                 false => self.play(&mut storm, &round).await,
             }
         }
-        self.heal(&mut storm).await;
-        self.end_action(storm.handover.take(), Some("the storm")).await;
-        self.set_storm(false, false);
+        self.clear(&mut storm.stage).await;
         let shortfall = match storm.rounds.count {
             count @ ..FEWEST_ROUNDS => Some(format!("the storm ended in round {count}. Check that the system fails over, or give a longer --time-limit")),
             _ if kills_at_saves && storm.save_kills == 0 => Some(
@@ -155,45 +171,34 @@ impl Driver<'_> {
             ),
             _ => None,
         };
-        self.named.stormed(&turn.fault, shortfall);
-        self.number += 1;
-        self.executed[step].lasting = Span(whole_millis(self.now() - began));
-        self.pacing.started(turn, self.now().saturating_sub(turn.lasting));
+        let executed = Script {
+            name: "storm".to_owned(),
+            repeat: 1,
+            steps: storm.stage.record,
+        };
+        self.end_script(turn, (step, began), executed, shortfall);
+    }
+
+    /// Records which node of the last majority leads. In a replay, the leader of that majority takes this node's place.
+    fn note_leader(&self, storm: &mut Storm) {
+        let Some(leader) = self.latest_leader(storm).filter(|it| storm.majority.contains(it)) else {
+            return;
+        };
+        let mut step = Step::from(Verb::Pick(Target::Leader));
+        (step.options.at, step.options.optional) = (Some(storm.target(&storm.majority)), true);
+        step.options.name = Some(self.pacing.cluster.nodes[leader].clone());
+        storm.stage.note(step, self.now());
     }
 
     /// Undoes all faults of the storm.
-    pub(super) async fn heal(&self, storm: &mut Storm) {
+    pub(super) async fn heal(&mut self, storm: &mut Storm) {
         self.release_connections(storm, |_| true).await;
-        for id in std::mem::take(&mut storm.active)
+        for name in std::mem::take(&mut storm.active)
             .into_iter()
             .chain(storm.delay.take())
         {
-            self.undo(id).await;
+            self.take(storm, Verb::Heal(name.to_string())).await;
         }
-    }
-
-    pub(super) fn set_storm(&self, routes_requests: bool, holds_packets: bool) {
-        let (config, clients) = (self.run.config, self.pacing.cluster.clients);
-        let traffic = || Traffic::new(clients, config.concurrency, config.system.sends_on());
-        *self.run.observer.storm.lock() = routes_requests.then(traffic);
-        if let Some(lab) = self.run.cluster.lab() {
-            lab.hold_cut_packets(holds_packets);
-        }
-    }
-
-    fn traffic<T>(&self, access: impl FnOnce(&mut Traffic) -> T) -> T {
-        access(
-            self.run
-                .observer
-                .storm
-                .lock()
-                .as_mut()
-                .expect("a storm is in progress"),
-        )
-    }
-
-    pub(super) fn is_cut_short(&self, storm: &Storm) -> bool {
-        self.stopped() || self.now() >= storm.deadline || guest::branched().is_some()
     }
 
     /// The node that claims the highest term, or else the only one that has acknowledged writes in this round.
@@ -221,18 +226,19 @@ impl Driver<'_> {
     async fn measure_failover(&mut self, storm: &mut Storm) {
         let mut failover = None;
         for suspect in 0..self.pacing.cluster.nodes.len() {
-            if self.is_cut_short(storm) {
+            if self.is_cut_short(&storm.stage) {
                 break;
             }
             let leader = self.latest_leader(storm);
             let round = storm.rounds.first(leader.unwrap_or(suspect));
             storm.takeovers.clear();
+            self.note_leader(storm);
             self.play(storm, &round).await;
             let took = storm.takeovers.first().copied();
             if round.faults.is_empty() {
                 break;
             } else if leader.is_some() || took.is_none_or(|took| took >= SHORTEST_GAP) {
-                self.record_failover(storm, took, leader.is_some());
+                self.record_failover(self.now() - storm.since, took, leader.is_some());
                 failover = took;
                 break;
             }
@@ -250,149 +256,111 @@ impl Driver<'_> {
         self.heal(storm).await;
     }
 
-    fn record_failover(&mut self, storm: &Storm, failover: Option<Duration>, aimed: bool) {
-        let recovery = &mut self.pacing.recovery;
-        recovery.slowest_failover = recovery.slowest_failover.max(failover);
-        let millis = |time: Duration| time.as_millis() as u64;
-        let isolation = Isolation {
-            aimed,
-            lasted_ms: millis(self.now() - storm.since),
-            failover_ms: failover.map(millis),
-            limit_ms: millis(self.pacing.schedule.limit),
-        };
-        Note::Isolation(isolation).record(&self.run.recorder, "isolation");
-    }
-
     pub(super) async fn play(&mut self, storm: &mut Storm, round: &Round) {
         self.begin_round(storm, round).await;
         self.turn_late_connections(storm, round).await;
-        let change = self.request_change(storm, round).await;
+        let removal = self.request_change(storm, round).await;
         self.await_progress(storm, round).await;
         self.turn_late_connections(storm, round).await;
-        self.end_action(storm.handover.take_if(|it| it.is_finished()), None)
-            .await;
-        if let Some(removal) = change {
+        if let Some(removal) = removal {
             self.release_connections(storm, |_| true).await;
-            self.undo(removal).await;
+            self.take(storm, Verb::Heal(removal.to_string())).await;
         }
         let least = self
             .run
             .config
             .fault_duration
             .map_or(Duration::ZERO, |range| range.min);
-        self.sleep_until((self.now() + round.dwell).max(storm.since + least))
-            .await;
+        let dwell = round.dwell.max((storm.since + least).saturating_sub(self.now()));
+        if !dwell.is_zero() {
+            self.take(storm, Verb::Await(Condition::Time(Span(whole_millis(dwell)))))
+                .await;
+        }
     }
 
-    /// Starts this round's leadership handover or member removal, if it has one. For a removal, returns the fault's ID,
-    /// which the caller must undo.
-    async fn request_change(&mut self, storm: &mut Storm, round: &Round) -> Option<FaultId> {
+    /// Starts this round's leadership handover or member removal, if it has one. Returns the name of a removal, which
+    /// the caller must heal.
+    async fn request_change(&mut self, storm: &mut Storm, round: &Round) -> Option<NodeId> {
         match round.change? {
             Change::Handover(node) => {
-                self.end_action(storm.handover.take(), Some("the storm")).await;
-                let system = &self.run.config.system;
-                if !system.deployment.faults.contains_key(STEP_DOWN) {
-                    self.run.nemesis.lock().define_handover(STEP_DOWN);
-                }
-                storm.handover = self.begin_action(STEP_DOWN, node).await;
+                self.take(storm, self.action_at(STEP_DOWN, node).kind).await;
                 None
             }
             Change::Removal(node) => {
                 self.release_connections(storm, |_| true).await;
-                let (target, change) = (self.target_of([node]), MembershipChange::Remove);
-                self.inject(FaultKind::Membership { target, change }).await
+                let (target, change) = (storm.target(&[node]), MembershipChange::Remove);
+                self.take_named(storm, FaultKind::Membership { target, change })
+                    .await
             }
         }
     }
 
     /// Counts down the held connections, releases those that are due, and may start to hold another. Called twice in
     /// each round.
-    async fn turn_late_connections(&self, storm: &mut Storm, round: &Round) {
-        storm.late.iter_mut().for_each(|late| late.left -= 1);
-        self.release_connections(storm, |late| late.left == 0).await;
+    async fn turn_late_connections(&mut self, storm: &mut Storm, round: &Round) {
+        storm.late.iter_mut().for_each(|(_, left)| *left -= 1);
+        self.release_connections(storm, |left| left == 0).await;
         // Hold no connection until the first round has measured the failover time, which a hold could distort.
         if let Some((link, left)) = storm
             .rounds
             .late_connection(&round.majority)
             .filter(|_| storm.failover.is_some())
         {
-            let [from, to] = link.map(|node| Target::Named(storm.rounds.names(&[node])));
-            let fault = FaultKind::hold(from, HoldPoint::Connection { to }, Vec::new()).into();
-            storm.late.extend(
-                self.arm(&fault, &[])
-                    .await
-                    .map(|hold| LateConnection { hold, fault, left }),
-            );
+            let [from, to] = link.map(|node| storm.target(&[node]));
+            let mut step = Step::from(Verb::Arm(Point::Exact(HoldPoint::Connection { to })));
+            step.options.at = Some(from);
+            let name = self.take_named(storm, step).await;
+            storm.late.extend(name.map(|name| (name, left)));
         }
     }
 
-    /// Releases the connection holds that `is_due` selects. Those that caught a connection are recorded in the history.
-    async fn release_connections(&self, storm: &mut Storm, is_due: fn(&LateConnection) -> bool) {
-        for late in Vec::from_iter(storm.late.extract_if(.., |it| is_due(it))) {
-            if let Some(id) = self.report_hold(late.hold, &late.fault).await {
-                self.undo(id).await;
-            }
+    async fn release_connections(&mut self, storm: &mut Storm, is_due: fn(u32) -> bool) {
+        for (name, _) in Vec::from_iter(storm.late.extract_if(.., |it| is_due(it.1))) {
+            self.take(storm, Verb::Release(name.to_string())).await;
         }
     }
 
     /// Injects the faults of a round before it undoes those of the last, so that no node catches up in between.
     pub(super) async fn begin_round(&mut self, storm: &mut Storm, round: &Round) {
-        self.traffic(|it| it.only_reads = (round.until == Progress::Reads).then_some(0));
+        if round.until == Progress::Reads {
+            self.take(storm, Verb::Load(Load::Reads)).await;
+        }
         let mut ending = std::mem::take(&mut storm.active);
         for fault in &round.faults {
-            storm.active.extend(self.inject(fault.clone()).await);
+            let name = self.take_named(storm, fault.clone()).await;
+            storm.active.extend(name);
         }
         if !round.restarts.is_empty() {
-            let target = Target::Named(storm.rounds.names(&round.restarts));
-            ending.splice(..0, self.inject(FaultKind::Kill { target }).await);
+            let kill = Verb::Kill(storm.target(&round.restarts));
+            ending.splice(..0, self.take_named(storm, kill).await);
         }
-        // Reads from before the restart do not count.
-        self.traffic(|it| it.only_reads = it.only_reads.and(Some(0)));
-        storm.since = self.now();
-        for id in ending
+        (storm.since, storm.majority) = (self.now(), round.majority.clone());
+        for name in ending
             .into_iter()
             .chain(storm.delay.take_if(|_| round.delay.is_some()))
         {
-            self.undo(id).await;
+            self.take(storm, Verb::Heal(name.to_string())).await;
         }
         if let Some(delay) = &round.delay {
-            storm.delay = self.inject(delay.clone()).await;
+            storm.delay = self.take_named(storm, delay.clone()).await;
         }
-    }
-
-    pub(super) async fn inject(&mut self, fault: FaultKind) -> Option<FaultId> {
-        let (applied, _) = self.apply(&fault.into(), self.number, self.now()).await?;
-        Some(applied.id)
     }
 
     /// Waits for the progress that a round asks for, or until a node is caught while it saves.
-    async fn await_progress(&self, storm: &mut Storm, round: &Round) {
-        let (observer, since) = (&self.run.observer, storm.since);
+    async fn await_progress(&mut self, storm: &mut Storm, round: &Round) {
         let is_split = round
             .faults
             .iter()
             .any(|it| matches!(it, FaultKind::Partition { .. }));
-        let earlier_claims = observer.claims();
-        let is_new_leader = |node: &usize| {
-            round.majority.contains(node) && observer.claim(*node) != earlier_claims.get(node).copied()
-        };
-        let has_written = || {
-            observer
-                .writers(since)
-                .iter()
-                .any(|node| !is_split || round.majority.contains(node))
-        };
         let has_clients = round
             .majority
             .iter()
             .any(|node| *node < self.pacing.cluster.clients);
-        let has_progress = || match round.until {
-            Progress::Nothing => true,
-            Progress::Reads => self.traffic(|it| it.only_reads >= Some(READS)),
-            Progress::Write if has_clients => has_written(),
-            Progress::Write | Progress::Leader => {
-                observer.leaders().iter().any(is_new_leader) || has_written()
-            }
+        let condition = match round.until {
+            Progress::Nothing => return,
+            Progress::Reads => Condition::Read,
+            Progress::Write if has_clients => Condition::Write,
+            Progress::Write | Progress::Leader => Condition::Progress,
         };
         let mut timeout = storm.timeout(self.pacing.schedule.limit);
         // After a restart of all nodes, allow the longest timeout. Some systems start only while all nodes are
@@ -403,81 +371,75 @@ impl Driver<'_> {
         if !round.restarts.is_empty() {
             timeout += self.pacing.cluster.startup;
         }
-        if round.until == Progress::Leader {
-            self.traffic(|it| it.electing.clone_from(&round.majority));
-        }
+        let at = (is_split && condition != Condition::Read).then(|| storm.target(&round.majority));
+        let progress = |within| {
+            let mut step = wait(condition, within);
+            (step.options.at, step.options.count) =
+                (at.clone(), (condition == Condition::Read).then_some(READS));
+            step
+        };
         // A bare majority may be unable to progress without a connection that is held, so release the holds if it
         // stalls.
-        if !storm.late.is_empty() && !self.await_condition(storm, timeout / 3, has_progress).await {
+        if !storm.late.is_empty() && !self.take(storm, progress(timeout / 3)).await {
             self.release_connections(storm, |_| true).await;
         }
-        if !self.await_condition(storm, timeout, has_progress).await {
-            storm.misses += u32::from(storm.saves.lock().caught.is_none());
-        } else if round.until != Progress::Nothing {
-            storm.takeovers.push(self.now() - since);
+        if self.take(storm, progress(timeout)).await {
+            storm.takeovers.push(self.now() - storm.since);
             storm.takeovers.sort();
             storm.misses = 0;
+        } else {
+            storm.misses += u32::from(!storm.stage.is_at_call());
         }
-        self.traffic(|it| (it.electing, it.only_reads) = (Vec::new(), None));
-    }
-
-    /// Returns whether `is_met` became true within `timeout`, and before a node was caught while it saves.
-    pub(super) async fn await_condition(
-        &self,
-        storm: &Storm,
-        timeout: Duration,
-        is_met: impl Fn() -> bool,
-    ) -> bool {
-        let end = self.now() + timeout;
-        while !is_met() {
-            if self.now() >= end || self.is_cut_short(storm) || storm.saves.lock().caught.is_some() {
-                return false;
-            }
-            self.sleep_until(self.now() + POLL).await;
+        if condition == Condition::Read {
+            self.take(storm, Verb::Load(Load::Leaders)).await;
         }
-        true
     }
 
     /// Plays a round until a node of its majority reaches an untried step of saving. Kills that node, and makes it lead.
     async fn kill_at_save(&mut self, storm: &mut Storm, round: &Round) {
         self.begin_round(storm, round).await;
-        let trap = |&node: &usize| {
-            let saves = storm.saves.clone();
-            let catches: Catcher = Box::new(move |step| saves.lock().catches(node, step));
-            self.run
-                .cluster
-                .lab()?
-                .trap_calls(&self.pacing.cluster.nodes[node], catches)
-        };
-        storm.saves.lock().is_serving = false;
-        let traps = Vec::from_iter(round.majority.iter().filter_map(trap));
+        storm.stage.saves.lock().is_serving = false;
+        let mut arm = Step::from(Verb::Arm(Point::Save));
+        arm.options.at = Some(storm.target(&round.majority));
+        let release = Verb::Release(
+            self.take_named(storm, arm)
+                .await
+                .map_or_else(String::new, |it| it.to_string()),
+        );
         self.await_progress(storm, round).await;
-        storm.saves.lock().is_serving = true;
-        let observer = &self.run.observer;
-        let enough = observer.acknowledged() + SAVE_WITHIN.0;
+        storm.stage.saves.lock().is_serving = true;
         // Stay in this round so that a node has time to take a snapshot. Steps such as saving a vote recur in every
         // round, so a new round would catch one of those first.
-        let is_over = || observer.acknowledged() >= enough || self.now() >= storm.end;
-        self.await_condition(storm, SAVE_WITHIN.1, is_over).await;
-        let Some((node, what)) = storm.saves.lock().caught.clone() else {
+        let mut writes = wait(
+            Condition::Write,
+            SAVE_WITHIN.1.min(storm.end.saturating_sub(self.now())),
+        );
+        writes.options.count = Some(SAVE_WITHIN.0);
+        self.take(storm, writes).await;
+        let Some((node, what, _)) = storm.stage.saves.lock().caught.clone() else {
             // Every step that the system takes has had its turn, so start again.
-            drop(traps);
-            *storm.saves.lock() = Saves::default();
+            self.take(storm, release).await;
+            *storm.stage.saves.lock() = Saves::default();
             return;
         };
-        let name = self.pacing.cluster.nodes[node].clone();
-        let kill = FaultKind::Kill {
-            target: Target::Named(vec![name.clone()]),
-        };
-        self.explain(&kill.clone().into(), &format!("{name} {what}"));
-        let kill = self.inject(kill).await;
-        drop(traps);
-        storm.saves.lock().caught = None;
+        let (name, target) = (self.pacing.cluster.nodes[node].clone(), storm.target(&[node]));
+        self.explain(
+            &FaultKind::Kill {
+                target: target.clone(),
+            }
+            .into(),
+            &format!("{name} {what}"),
+        );
+        let mut point = wait(Condition::Point, SAVE_AGAIN);
+        point.options.name = Some(name);
+        self.take(storm, point).await;
+        let kill = self.take_named(storm, Verb::Kill(target)).await;
+        self.take(storm, release).await;
         storm.save_kills += 1;
         match kill {
             // The node can be made to lead only once it has a write that the minority lacks.
             Some(kill) if self.run.observer.writers(storm.since).is_empty() => {
-                self.undo(kill).await;
+                self.take(storm, Verb::Heal(kill.to_string())).await;
                 self.await_progress(
                     storm,
                     &Round {

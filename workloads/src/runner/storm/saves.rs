@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use nemesis::backend::lab::CallStep;
-use nemesis::fault::FileCall;
+use nemesis::fault::{FileCall, HoldPoint};
 
 use crate::finding::file_pattern;
 
@@ -16,8 +16,8 @@ pub(in crate::runner) struct Saves {
     /// Whether the round's majority has acknowledged a write. Each kind of step gets one kill before that and one
     /// after, because only the later kill can lose an acknowledged write.
     pub(in crate::runner) is_serving: bool,
-    /// The node that waits for its kill, and what it did.
-    pub(in crate::runner) caught: Option<(usize, String)>,
+    /// The node that waits for its kill, what it did, and the point at which a replay can stop it.
+    pub(in crate::runner) caught: Option<(usize, String, HoldPoint)>,
 }
 
 impl Saves {
@@ -31,7 +31,15 @@ impl Saves {
         let is_new = self
             .tried
             .insert((CallStep { paths, ..step }.to_string(), self.is_serving));
-        self.caught = is_new.then(|| (node, step.to_string()));
+        self.caught = is_new.then(|| {
+            let files = paths.first().and_then(|it| it.to_str()?.parse().ok());
+            let point = files.map_or(HoldPoint::EachCall, |files| HoldPoint::Call {
+                side: step.side,
+                call: step.call,
+                files,
+            });
+            (node, step.to_string(), point)
+        });
         is_new
     }
 }

@@ -13,8 +13,8 @@ const SCOUT_EVERY: usize = 8;
 pub(in crate::runner) struct Traffic {
     /// The nodes that should be about to elect a leader. They are asked for their roles more often.
     pub(in crate::runner) electing: Vec<usize>,
-    /// While this is set, no writes are sent. It counts the successful reads.
-    pub(in crate::runner) only_reads: Option<u32>,
+    /// While this is set, no writes are sent.
+    pub(in crate::runner) only_reads: bool,
     clients: usize,
     has_redirects: bool,
     /// For each node that clients use, its reads and its writes in flight.
@@ -37,7 +37,7 @@ impl Traffic {
 
     /// The node for a request, or `None` if the request should be skipped. [`Self::completed`] must follow.
     pub(in crate::runner) fn route(&mut self, is_write: bool, leaders: &Nodes) -> Option<usize> {
-        if is_write && self.only_reads.is_some() {
+        if is_write && self.only_reads {
             return None;
         }
         let (count, kind) = (self.open.len(), usize::from(is_write));
@@ -72,8 +72,6 @@ impl Traffic {
             self.serving.insert(node);
         } else if is_write {
             self.serving.remove(&node);
-        } else if let Some(reads) = &mut self.only_reads {
-            *reads += u32::from(is_served);
         }
     }
 }
@@ -100,10 +98,9 @@ mod tests {
     #[test]
     fn writes_are_skipped_while_the_storm_waits_for_reads() {
         let mut traffic = Traffic::new(3, 40, false);
-        traffic.only_reads = Some(0);
+        traffic.only_reads = true;
         assert_eq!(traffic.route(true, &Nodes::new()), None);
         let node = traffic.route(false, &Nodes::new()).expect("a node has room");
         traffic.completed(node, false, true);
-        assert_eq!(traffic.only_reads, Some(1));
     }
 }

@@ -18,6 +18,7 @@ use crate::system::node::Node;
 use crate::system::problem::Problem;
 use crate::system::program::ClientProgram;
 use crate::system::role::Role;
+use crate::system::scenario::Scenarios;
 use crate::system::scope::Scope;
 use crate::system::tls::Tls;
 use crate::system::vary::Vary;
@@ -163,6 +164,8 @@ pub(in crate::system) struct RawSystem {
     #[serde(default)]
     fault: BTreeMap<String, CustomFault>,
     #[serde(default)]
+    scenario: Scenarios,
+    #[serde(default)]
     membership: BTreeMap<MemberCall, MemberRequest>,
     #[serde(default)]
     workload: BTreeMap<String, WorkloadProgram>,
@@ -265,6 +268,7 @@ impl From<RawSystem> for System {
             vary: raw.vary,
             tls: raw.tls,
             scope: raw.scope,
+            scenarios: raw.scenario,
             known_bugs: raw.known_bug,
             external: raw.external,
             client: raw.client,

@@ -39,7 +39,7 @@ struct Setting<'a> {
     faults: FaultSet,
     style: Style,
     pace: Pace,
-    /// Whether the run repeats an entry that was already tried. Such a run randomizes its load, faults and settings.
+    /// Whether the run repeats an entry that was already tried. Such a run randomizes its load and faults.
     is_varied: bool,
 }
 
@@ -94,7 +94,7 @@ impl<'a> Search<'a> {
         random: &mut Random,
     ) -> Option<Experiment> {
         let row = scenario.row();
-        let params = match is_varied {
+        let params = match is_varied || self.varies_settings {
             true => vary::draw(self.space, workload, random),
             false => Params::new(),
         };

@@ -22,6 +22,9 @@ pub(super) use lists::Item;
 /// How much faster than real time an idle guest is assumed to run.
 const IDLE_SPEEDUP: u32 = 100;
 
+/// The time that is kept for the classic scenarios, as a multiple of what they are expected to take.
+const RESERVE: f64 = 1.5;
+
 /// The longest run that may start after the default budget has ended.
 pub(super) const OVERTIME: Duration = Duration::from_secs(3600);
 
@@ -37,6 +40,8 @@ pub(super) struct Search<'a> {
     repeats_findings: bool,
     /// Whether to choose only among the classic scenarios that are still owed.
     only_classics: bool,
+    /// Whether even a first try draws its settings from `[vary]`.
+    varies_settings: bool,
 }
 
 impl<'a> Search<'a> {
@@ -48,6 +53,7 @@ impl<'a> Search<'a> {
             left,
             repeats_findings: false,
             only_classics: false,
+            varies_settings: false,
         }
     }
 
@@ -75,7 +81,7 @@ impl<'a> Search<'a> {
     }
 
     /// Builds a candidate run for each entry of the lists, in the scheduler's order.
-    fn scheduled(self) -> impl Iterator<Item = Experiment> {
+    fn scheduled(mut self) -> impl Iterator<Item = Experiment> {
         let (mut items, mut random) = (self.items(), self.random());
         items.retain(if self.only_classics {
             Item::is_owed
@@ -84,7 +90,12 @@ impl<'a> Search<'a> {
         });
         let slots = Vec::from_iter(items.iter().map(Item::slot));
         let order = schedule::order(&slots, |list| self.spent(list));
-        let queue = Vec::from_iter(order.into_iter().map(|place| items[place].clone()));
+        let mut queue = Vec::from_iter(order.into_iter().map(|place| items[place].clone()));
+        // The user's scenarios go first. So do the other classic ones once time runs short, since a pass needs them.
+        let owed: Duration = queue.iter().filter(|it| it.is_owed()).map(|it| it.cost).sum();
+        let is_urgent = owed.mul_f64(RESERVE) >= self.left;
+        queue.sort_by_key(|it| !(it.is_owed() && (is_urgent || it.scenario.is_some_and(Scenario::is_own))));
+        self.varies_settings = !queue.iter().any(Item::is_owed);
         (0..queue.len()).filter_map(move |place| self.run(&queue[place], &queue, &mut random))
     }
 

@@ -1,0 +1,193 @@
+//! `[scenario.NAME]`: steps that a user has written, and the built-in scenarios.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
+
+use nemesis::backend::lab::MAX_NODES;
+use nemesis::fault::script::{Condition, Fault, Script, Step, Verb};
+use nemesis::plan::specs_named;
+use nemesis::{FaultKind, NodeId, Target};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::deployment::Deployment;
+use super::problem::{Problem, nearest};
+
+/// The built-in scenarios, in the notation of a system file.
+pub(crate) const BUILT_IN: &str = include_str!("../../../systems/scenarios/built-in.toml");
+/// In `--nemesis`, this precedes the name of a scenario.
+pub(crate) const PREFIX: &str = "scenario:";
+
+pub(crate) type Scenarios = BTreeMap<String, Scenario>;
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Scenario {
+    repeat: Option<NonZeroU32>,
+    steps: Vec<Spanned<Step>>,
+    /// The line of each step in its system file.
+    #[serde(skip)]
+    pub(crate) lines: Vec<usize>,
+}
+
+pub(crate) fn built_in() -> Scenarios {
+    let mut file: BTreeMap<String, Scenarios> = toml::from_str(BUILT_IN).expect("tested");
+    file.remove("scenario").unwrap_or_default()
+}
+
+impl Scenario {
+    /// Notes where its steps are in `text`, and refuses their first mistake.
+    pub(super) fn check(&mut self, name: &str, deployment: &Deployment, text: &str) -> Result<(), Problem> {
+        let line = |step: &Spanned<Step>| text[..step.span().start].matches('\n').count() + 1;
+        self.lines = self.steps.iter().map(line).collect();
+        let section = format!("scenario.{name}");
+        if name.parse::<NodeId>().is_err() {
+            return Err(Problem::new(
+                section,
+                "",
+                "use only letters, digits, `-`, `_` and `.` in its name",
+            ));
+        }
+        if self.steps.is_empty() {
+            return Err(Problem::new(
+                section,
+                "steps",
+                "it has no steps; add some, or remove it",
+            ));
+        }
+        let script = self.script(name, deployment, MAX_NODES);
+        script
+            .map(drop)
+            .map_err(|(place, why)| Problem::new(section, "", why).at_line(self.lines[place]))
+    }
+
+    /// Its script for a cluster of this size, or else the index of a wrong step and what is wrong.
+    pub(crate) fn script(
+        &self,
+        name: &str,
+        deployment: &Deployment,
+        nodes: usize,
+    ) -> Result<Script, (usize, String)> {
+        let mut known = Known {
+            deployment,
+            nodes,
+            names: BTreeSet::new(),
+            is_armed: false,
+        };
+        let steps = self.steps.iter().enumerate();
+        let steps =
+            steps.map(|(place, step)| known.resolve(step.get_ref().clone()).map_err(|why| (place, why)));
+        Ok(Script {
+            name: name.to_owned(),
+            repeat: self.repeat.map_or(1, NonZeroU32::get),
+            steps: steps.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+/// What the earlier steps of a scenario have introduced.
+struct Known<'a> {
+    deployment: &'a Deployment,
+    nodes: usize,
+    names: BTreeSet<String>,
+    is_armed: bool,
+}
+
+impl Known<'_> {
+    fn is_node(&self, name: &str) -> bool {
+        self.deployment.roles.contains_key(name)
+            || (1..=self.nodes).any(|it| NodeId::numbered(it).as_str() == name)
+    }
+
+    fn require(&self, name: &str) -> Result<(), String> {
+        if self.is_node(name) || self.names.contains(name) {
+            return Ok(());
+        }
+        let words = self.names.iter().map(String::as_str).chain([
+            "all",
+            "leader",
+            "followers",
+            "majority",
+            "minority",
+        ]);
+        let meant = nearest(name, words).map(|it| format!(" (did you mean `{it}`?)"));
+        Err(format!(
+            "`{name}` is no node of the cluster, and no earlier step gives that name with `as`{}",
+            meant.unwrap_or_default()
+        ))
+    }
+
+    /// Checks a step, and replaces the name of a fault by that fault.
+    fn resolve(&mut self, mut step: Step) -> Result<Step, String> {
+        if let Verb::Fault(Fault::Named(name)) = &step.verb {
+            step.verb = Verb::Fault(Fault::Exact(self.fault(name, step.options.at.take())?.into()));
+        }
+        let Step { verb, options } = &step;
+        let named = std::cell::RefCell::new(Vec::new());
+        let note = |name: &NodeId| {
+            named.borrow_mut().push(name.to_string());
+            vec![name.clone()]
+        };
+        for target in [verb.target(), options.at.as_ref(), options.not_at.as_ref()]
+            .into_iter()
+            .flatten()
+        {
+            let _ = FaultKind::Pause {
+                target: target.clone(),
+            }
+            .renamed(&note);
+        }
+        verb.fault(Target::One, &[]).map(|fault| fault.renamed(&note));
+        named.take().iter().try_for_each(|name| self.require(name))?;
+        match verb {
+            Verb::Heal(name) | Verb::Release(name) if name != "all" => self.require(name)?,
+            Verb::Await(Condition::Point) if !self.is_armed => {
+                return Err("no point is armed; add `arm` before it".to_owned());
+            }
+            Verb::Pick(_) if options.name.is_none() => {
+                return Err("`pick` only names nodes; add `as`".to_owned());
+            }
+            Verb::Arm(_) => self.is_armed = true,
+            _ => {}
+        }
+        if let Some(Err(error)) = options.pattern.as_deref().map(regex_lite::Regex::new) {
+            return Err(format!("`pattern` is not a regular expression: {error}"));
+        }
+        if let Some(name) = options.name.as_ref().map(NodeId::as_str) {
+            if self.is_node(name) || !matches!(name.parse(), Ok(Target::Named(_))) {
+                return Err(format!(
+                    "`{name}` already stands for some nodes; choose another name for `as`"
+                ));
+            }
+            self.names.insert(name.to_owned());
+        }
+        Ok(step)
+    }
+
+    /// The first fault that `name` stands for, aimed `at` these nodes.
+    fn fault(&self, name: &str, at: Option<Target>) -> Result<FaultKind, String> {
+        let faults = self
+            .deployment
+            .faults_named(name, self.nodes)
+            .or_else(|| specs_named(name));
+        let first = faults.and_then(|it| it.into_iter().next());
+        let mut fault = first.ok_or_else(|| format!("unknown fault `{name}`; see `workloads list`"))?;
+        if fault.trigger.is_some()
+            || matches!(
+                fault.kind,
+                FaultKind::Storm { .. } | FaultKind::Hold { .. } | FaultKind::HoldFsync { .. }
+            )
+        {
+            return Err(format!(
+                "`{name}` has steps of its own; write them with `arm` and `await`"
+            ));
+        }
+        if let Some(at) = at {
+            *fault
+                .kind
+                .target_mut()
+                .ok_or_else(|| format!("`{name}` chooses its own nodes; remove `at`"))? = at;
+        }
+        Ok(fault.kind)
+    }
+}

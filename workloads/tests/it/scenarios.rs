@@ -1,0 +1,125 @@
+//! Scenarios that a user writes, on a small Raft store.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::program::folder;
+use crate::schema;
+use crate::services::{expect, read};
+use crate::storms::{SYSTEM, store};
+
+/// Writes the store with `more` at the end of its system file, and returns the start of a command that runs it.
+fn with(dir: &Path, system: &str, more: &str) -> String {
+    store(dir, &format!("{system}\n{more}"), ("import", "import"))
+}
+
+fn scenario(steps: &str) -> String {
+    format!("[scenario.mine]\nsteps = [\n{steps}\n]\n")
+}
+
+#[test]
+fn example_of_the_tutorial_takes_its_steps_in_order_with_the_nodes_that_it_names() {
+    let (dir, tutorial) = (folder(), include_str!("../../../docs/your-store.md"));
+    let example = tutorial
+        .split("```")
+        .find_map(|it| it.strip_prefix("toml\n[scenario"))
+        .unwrap();
+    let example = format!("[scenario{}", example.replace("repeat = 20", "repeat = 3"));
+    let run = with(dir.path(), SYSTEM, &example);
+    expect(dir.path(), &format!("{run} --scenario deposed-leader"), 0);
+    schema::history(&dir.path().join("store/latest/history.jsonl")).expect("as its schema says");
+    let history = read(dir.path(), "history.jsonl");
+    let lines = history
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let steps = Vec::from_iter(
+        lines
+            .map(|it| it["value"].clone())
+            .filter(|it| it["event"] == "step"),
+    );
+    assert_eq!(steps.len(), 21, "{steps:?}");
+    for round in steps.chunks(7) {
+        let verbs = round
+            .iter()
+            .map(|it| it["step"].as_str().unwrap().split(' ').nth(1).unwrap());
+        assert_eq!(
+            Vec::from_iter(verbs).join(" "),
+            "isolate await kill heal await restart read"
+        );
+        assert_ne!(round[0]["nodes"], round[1]["nodes"], "another node acknowledges");
+        assert_eq!(round[1]["nodes"], round[2]["nodes"], "and is killed");
+    }
+}
+
+#[test]
+fn event_that_never_comes_makes_the_run_unknown_and_is_named() {
+    let dir = folder();
+    let steps = r#"{ kill = "all" }, { await = "write", within = "1s" }"#;
+    let run = with(dir.path(), SYSTEM, &scenario(steps));
+    let out = expect(dir.path(), &format!("{run} --scenario mine"), 2);
+    assert!(
+        out.contains(r#"ended in round 1 at { await = "write", within = "1s" }"#),
+        "{out}"
+    );
+}
+
+#[test]
+fn mistakes_are_refused_with_their_line_before_any_node_starts() {
+    let system = SYSTEM.replace("[scope]", "[scope]\nexcept = [\"pause\"]");
+    let line = system.lines().count() + 5;
+    for (step, message) in [
+        (r#"{ kill = "odl" }"#, "did you mean `old`"),
+        (r#"{ kil = "old" }"#, "`kil`"),
+        (r#"{ kill = "old", heal = "old" }"#, "exactly one verb"),
+        (r#"{ await = "wirte" }"#, "cannot await"),
+        (r#"{ heal = "old", count = 3 }"#, "takes no `count`"),
+        (r#"{ await = "log", pattern = "(" }"#, "not a regular expression"),
+        (r#"{ await = "point" }"#, "no point is armed"),
+        (r#"{ fault = "nonsense" }"#, "unknown fault"),
+        (r#"{ pause = "old" }"#, "[scope]"),
+    ] {
+        let dir = folder();
+        let steps = format!("{{ isolate = \"leader\", as = \"old\" }},\n{step},");
+        let run = with(dir.path(), &system, &scenario(&steps));
+        let out = expect(dir.path(), &format!("{run} --scenario mine"), 254);
+        assert!(
+            out.contains(message) && out.contains(&line.to_string()),
+            "{step}: {out}"
+        );
+        assert!(!dir.path().join("store/latest").exists(), "{step}");
+    }
+}
+
+#[test]
+fn printed_scenarios_can_be_copied_into_a_system_file() {
+    let dir = folder();
+    let output = crate::program::workloads(dir.path())
+        .arg("scenarios")
+        .output()
+        .unwrap();
+    let copies = String::from_utf8(output.stdout)
+        .unwrap()
+        .replace("[scenario.", "[scenario.my-");
+    let run = with(dir.path(), SYSTEM, &copies);
+    expect(dir.path(), &format!("{run} --scenario my-laggard-returns"), 0);
+}
+
+#[test]
+fn hunt_tries_the_users_scenario_first_and_names_what_it_leaves_out() {
+    let dir = folder();
+    let frozen = scenario(r#"{ pause = "one" }"#).replace("mine", "frozen");
+    let more = scenario(r#"{ kill = "one" }, { await = "write" }"#) + &frozen;
+    let hunt = with(dir.path(), SYSTEM, &more).replacen("run", "hunt --runs 2 --jobs 1 --except pause", 1);
+    let out = expect(dir.path(), &hunt, 2);
+    assert!(
+        out.lines()
+            .any(|it| it.contains("2  mine ") && it.contains(" valid")),
+        "{out}"
+    );
+    assert!(
+        out.lines()
+            .any(|it| it.contains("scenario frozen") && it.contains("is excluded")),
+        "{out}"
+    );
+}
