@@ -51,7 +51,8 @@ fn decode(pool: &DescriptorPool, request: &Request, bytes: &[u8]) -> Option<Stri
     let decoded = candidates(pool, request)
         .into_iter()
         .map(|it| DynamicMessage::decode(it, bytes));
-    let [message] = &Vec::from_iter(decoded.flatten().filter(is_fully_declared))[..] else {
+    // A decoded message can be far larger than its bytes, so stop at the second one.
+    let [message] = &Vec::from_iter(decoded.flatten().filter(is_fully_declared).take(2))[..] else {
         return None;
     };
     let options = SerializeOptions::new()

@@ -23,16 +23,16 @@ use super::subject::Subject;
 use crate::client::ProtoDecoder;
 use crate::cluster::binary::drivers;
 use crate::record::traffic::{Traffic, describe};
-use decode::{Contents, unframe};
+use decode::{Budget, unframe};
 use messages::{Kind, Message, reassemble};
 
 const BODY: &str = include_str!("page.html");
 const SCRIPT: &str = include_str!("page.js");
 
-/// The most bytes of one message that the page holds, and the most of its decoded text.
+/// The most bytes of one message that the page holds.
 const LONGEST: usize = 16_384;
 /// The most bytes of all messages. It limits the time that the page takes to open.
-const BUDGET: usize = 12_000_000;
+const PAGE_BYTES: usize = 12_000_000;
 /// What a message counts towards that besides its payload.
 const OVERHEAD: usize = 300;
 
@@ -56,10 +56,7 @@ pub(crate) fn page(
             format!("{} The .proto files were not used: {error:#}.", traffic.coverage),
         ),
     };
-    let contents = unframe(&all);
-    let selected = select(&all, &anchors, |index| {
-        Payload::of(&all[index], &contents[index], protos.as_mut())
-    });
+    let selected = select(&all, &anchors, protos.as_mut());
     let selected = Vec::from_iter(all.iter().zip(selected));
     let (mut rows, mut payloads, mut omitted) = (Vec::new(), Vec::new(), Vec::new());
     for run in selected.chunk_by(|a, b| a.1.is_some() == b.1.is_some()) {
@@ -125,39 +122,29 @@ struct Payload<'a> {
     bytes: &'a [u8],
     /// Empty unless the message was decoded.
     summary: String,
-    headers: &'a str,
+    headers: String,
 }
 
-impl<'a> Payload<'a> {
-    fn of(message: &'a Message, contents: &'a Contents, protos: Option<&mut ProtoDecoder>) -> Self {
-        let mut summary = contents.summary(message, protos).unwrap_or_default();
-        if summary.len() > LONGEST {
-            summary.truncate(summary.floor_char_boundary(LONGEST));
-            summary.push('…');
-        }
-        let length = if message.kind == Kind::Tls {
-            0
-        } else {
-            message.data.len().min(LONGEST)
-        };
-        Self {
-            bytes: &message.data[..length],
-            summary,
-            headers: &contents.headers,
-        }
-    }
-
+impl Payload<'_> {
     /// Returns the raw bytes, the summary and the headers, in the order in which `page.js` reads them.
     fn parts(&self) -> [&[u8]; 3] {
         [self.bytes, self.summary.as_bytes(), self.headers.as_bytes()]
     }
 }
 
+/// The bytes of a message that the page holds.
+fn shown_bytes(message: &Message) -> &[u8] {
+    match message.kind {
+        Kind::Tls => &[],
+        _ => &message.data[..message.data.len().min(LONGEST)],
+    }
+}
+
 /// The payloads of the messages that are nearest to one of the `anchors` and fit into the page.
 fn select<'a>(
-    messages: &[Message],
+    messages: &'a [Message],
     anchors: &[u64],
-    mut payload_at: impl FnMut(usize) -> Payload<'a>,
+    mut protos: Option<&mut ProtoDecoder>,
 ) -> Vec<Option<Payload<'a>>> {
     let mut order = Vec::from_iter(0..messages.len());
     order.sort_by_cached_key(|&index| {
@@ -166,11 +153,25 @@ fn select<'a>(
             .map(|at| at.abs_diff(messages[index].sent_us))
             .min()
     });
+    // Spend the budget only on messages that would fit without their decoded text.
+    let (mut may_fit, mut size) = (vec![false; messages.len()], 0);
+    for &index in &order {
+        size += OVERHEAD + shown_bytes(&messages[index]).len();
+        may_fit[index] = size <= PAGE_BYTES;
+    }
+    let mut budget = Budget::default();
+    let mut contents = unframe(messages, &may_fit, &mut budget);
     let (mut selected, mut size) = (Vec::from_iter(messages.iter().map(|_| None)), 0);
     for index in order {
-        let payload = payload_at(index);
+        let (message, contents) = (&messages[index], std::mem::take(&mut contents[index]));
+        let summary = contents.summary(message, protos.as_deref_mut(), &mut budget);
+        let payload = Payload {
+            bytes: shown_bytes(message),
+            summary: summary.unwrap_or_default(),
+            headers: contents.headers,
+        };
         size += OVERHEAD + payload.parts().iter().map(|part| part.len()).sum::<usize>();
-        if size > BUDGET {
+        if size > PAGE_BYTES {
             break;
         }
         selected[index] = Some(payload);

@@ -92,10 +92,8 @@ fn datagram_is_lost_with_any_fragment() {
 #[test]
 fn large_capture_keeps_the_messages_near_each_end_of_the_proof() {
     let packets = (0..2000).map(|at| segment(at, at as u32 * 15_000, PUSH, Fate::Delivered, &[0; 15_000]));
-    let (messages, contents) = (reassemble(&Vec::from_iter(packets)), Contents::default());
-    let selected = select(&messages, &[300, 1900], |at| {
-        Payload::of(&messages[at], &contents, None)
-    });
+    let messages = reassemble(&Vec::from_iter(packets));
+    let selected = select(&messages, &[300, 1900], None);
     assert_eq!(
         [0, 300, 1000, 1900].map(|at| selected[at].is_some()),
         [false, true, false, true]

@@ -1,14 +1,19 @@
 //! HTTP/2 frames (RFC 9113), and the gRPC messages in them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use super::{Contents, LARGEST, Part, Step, StreamId};
+use super::{Contents, LARGEST, Part, Step, StreamId, reverse};
 use crate::client::CallSide;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEADER_LENGTH: usize = 9;
 /// The length of the flag and the size before each gRPC message.
 const GRPC_PREFIX: usize = 5;
+/// The most bytes of HPACK's dynamic table. Its default size is 4,096.
+const LARGEST_TABLE: usize = 64 << 10;
+/// The most bytes of a method or a path that are kept.
+const LONGEST_PATH: usize = 1024;
 
 const END_STREAM: u8 = 0x01;
 const ACK: u8 = 0x01;
@@ -16,8 +21,22 @@ const END_HEADERS: u8 = 0x04;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 
-/// The path of each request, by the direction in which it was sent and its HTTP/2 stream.
-pub(super) type Calls = BTreeMap<(StreamId, u32), Option<String>>;
+/// The requests of one connection.
+#[derive(Default)]
+pub(super) struct Calls {
+    /// The path of each request, by the direction in which it was sent and its HTTP/2 stream.
+    paths: BTreeMap<(StreamId, u32), Option<Rc<str>>>,
+    /// Requests share their paths, because one byte of HPACK can repeat a long one.
+    distinct: BTreeSet<Rc<str>>,
+}
+
+impl Calls {
+    fn insert(&mut self, call: (StreamId, u32), path: Option<String>) {
+        let path = path.map(|path| self.distinct.get(&*path).cloned().unwrap_or_else(|| path.into()));
+        self.distinct.extend(path.clone());
+        self.paths.insert(call, path);
+    }
+}
 
 enum FrameKind {
     Data,
@@ -104,6 +123,7 @@ fn primed_decoder() -> loona_hpack::Decoder<'static> {
     const EMPTY_ENTRY: [u8; 3] = [0x40, 0, 0];
     const MOST_ENTRIES: usize = 128;
     let mut decoder = loona_hpack::Decoder::new();
+    decoder.set_max_allowed_table_size(LARGEST_TABLE);
     (decoder.decode(&EMPTY_ENTRY.repeat(MOST_ENTRIES))).expect("the entries are valid");
     decoder
 }
@@ -150,13 +170,13 @@ impl Http2 {
         let (mut method, mut path) = (None, None);
         let block = std::mem::take(&mut self.header_block);
         let decoded = self.hpack.decode_with_cb(&block, |name, value| {
-            let text = || value.escape_ascii().to_string();
+            let start = || value[..value.len().min(LONGEST_PATH)].to_vec();
             match &*name {
-                b":method" => method = Some(text()),
-                b":path" => path = Some(text()),
-                b":status" => contents.label(format!("HTTP {}", text())),
+                b":method" => method = Some(start()),
+                b":path" => path = Some(start()),
+                b":status" => contents.label(format_args!("HTTP {}", value.escape_ascii())),
                 b"grpc-status" | b"grpc-message" if !value.is_empty() => {
-                    contents.label(format!("{}={}", name.escape_ascii(), text()));
+                    contents.label(format_args!("{}={}", name.escape_ascii(), value.escape_ascii()));
                 }
                 b"" => contents.header(b"(named before the capture)", &value),
                 name => contents.header(name, &value),
@@ -167,10 +187,9 @@ impl Http2 {
             contents.label("(malformed headers)");
         }
         if let Some(method) = method {
-            contents.label(format!(
-                "{method} {}",
-                path.as_deref().unwrap_or("(path unknown)")
-            ));
+            let path = path.map(|it| it.escape_ascii().to_string());
+            let shown = path.as_deref().unwrap_or("(path unknown)");
+            contents.label(format_args!("{} {shown}", method.escape_ascii()));
             calls.insert((self.id, stream), path);
         } else if contents.parts.is_empty() {
             contents.label("HEADERS");
@@ -187,18 +206,18 @@ impl Http2 {
             // streaming call arrive without headers.
             let has_request_line = side.is_response == Some(false) && !contents.parts.is_empty();
             if let Some(path) = side.path.as_ref().filter(|_| !has_request_line) {
-                contents.label(path.clone());
+                contents.label(path);
             }
-            contents
-                .parts
-                .push(Part::Grpc(side, rest[GRPC_PREFIX..length].to_vec()));
+            let path_length = side.path.as_ref().map_or(0, String::len);
+            contents.push(Part::Grpc(side, rest[GRPC_PREFIX..length].to_vec()), path_length);
             rest = &rest[length..];
         }
         let may_be_grpc =
             grpc_length(rest).is_some() || rest.len() < GRPC_PREFIX && matches!(rest, [0 | 1, ..]);
         if may_be_grpc && header.flags & END_STREAM == 0 {
             contents.label("(continued in a later frame)");
-            self.pending.insert(header.stream, rest.to_vec());
+            bytes.drain(..bytes.len() - rest.len());
+            self.pending.insert(header.stream, bytes);
         } else if !rest.is_empty() {
             contents.body(rest);
         } else if contents.parts.is_empty() {
@@ -207,11 +226,13 @@ impl Http2 {
     }
 
     fn side(&self, stream: u32, calls: &Calls) -> CallSide {
-        let ((from, to), [source, destination]) = self.id;
-        let request = calls.get(&(self.id, stream));
-        let answered = calls.get(&(((to, from), [destination, source]), stream));
+        let request = calls.paths.get(&(self.id, stream));
+        let answered = calls.paths.get(&(reverse(self.id), stream));
         CallSide {
-            path: request.or(answered).cloned().flatten(),
+            path: request
+                .or(answered)
+                .and_then(|it| it.as_deref())
+                .map(str::to_owned),
             is_response: request.map(|_| false).or(answered.map(|_| true)),
         }
     }

@@ -198,8 +198,10 @@ impl Framing {
     fn records(&self, mut bytes: &[u8]) -> Option<String> {
         let mut texts = Vec::new();
         let gaps = || 0..=self.longest_gap;
+        // False lengths can announce the same bytes again and again, so limit how many are parsed.
+        let mut parsable = 32 * bytes.len();
         while let Some((gap, (text, rest))) =
-            gaps().find_map(|gap| Some((gap, self.record(bytes.get(gap..)?)?)))
+            gaps().find_map(|gap| Some((gap, self.record(bytes.get(gap..)?, &mut parsable)?)))
         {
             texts.extend((gap > 0).then(|| opaque(&bytes[..gap])));
             texts.push(text);
@@ -213,9 +215,10 @@ impl Framing {
     }
 
     /// Decodes the length-prefixed record at the start of `bytes`. Returns its text and the remaining bytes.
-    fn record<'a>(&self, bytes: &'a [u8]) -> Option<(String, &'a [u8])> {
+    fn record<'a>(&self, bytes: &'a [u8], parsable: &mut usize) -> Option<(String, &'a [u8])> {
         let (prefix, rest) = bytes.split_at_checked(self.width)?;
         let (record, rest) = rest.split_at_checked(usize::try_from((self.length_of)(prefix)).ok()?)?;
+        *parsable = parsable.checked_sub(record.len())?;
         Some((structured(record, 0)?, rest))
     }
 }

@@ -34,11 +34,13 @@ fn response(data: &[u8]) -> Message {
 
 /// The summary of each message, or `raw` if it was not decoded.
 fn summaries(messages: &[Message]) -> Vec<String> {
-    let contents = unframe(messages);
-    let summaries = contents
-        .iter()
-        .zip(messages)
-        .map(|(it, message)| it.summary(message, None));
+    summaries_within(Budget::default(), messages, &vec![true; messages.len()])
+}
+
+fn summaries_within(mut budget: Budget, messages: &[Message], is_wanted: &[bool]) -> Vec<String> {
+    let contents = unframe(messages, is_wanted, &mut budget);
+    let summaries =
+        (contents.iter().zip(messages)).map(|(it, message)| it.summary(message, None, &mut budget));
     summaries.map(|it| it.unwrap_or("raw".to_owned())).collect()
 }
 
@@ -66,7 +68,10 @@ fn http_path_and_body_come_before_the_headers() {
     let head = b"POST /append HTTP/1.1\r\nHost: n2\r\nContent-Length: 11\r\n\r\n";
     let whole = [request(&[head, &b"{\"term\": 7}"[..]].concat())];
     assert_eq!(summaries(&whole), [r#"POST /append {"term": 7}"#]);
-    assert_eq!(unframe(&whole)[0].headers, "Host: n2\nContent-Length: 11\n");
+    assert_eq!(
+        unframe(&whole, &[true], &mut Budget::default())[0].headers,
+        "Host: n2\nContent-Length: 11\n"
+    );
     let split = [request(head), request(b"{\"te"), request(b"rm\": 7}")];
     assert_eq!(
         summaries(&split),
@@ -189,6 +194,43 @@ fn gzip_is_undone_unless_the_result_is_huge() {
     let reply = |body: &[u8]| summary(&[b"HTTP/1.1 200 OK\r\n\r\n", &gzip(body)[..]].concat());
     assert_eq!(reply(PUT), format!("HTTP 200 {PUT_TEXT}"));
     assert!(reply(&[b'a'; LARGEST + 1]).len() < LARGEST / 4);
+}
+
+/// A message that adds a `grpc-message` of 4,000 bytes to HPACK's table.
+fn long_table_entry() -> Message {
+    let block = [&b"\x40\x0cgrpc-message\x7f\xa1\x1e"[..], &[b'x'; 4000]].concat();
+    request(&frame(1, 4, 1, &block))
+}
+
+/// A message that names the newest entry of HPACK's table `times` times.
+fn repeated_entry(times: usize) -> Message {
+    request(&frame(1, 4, 3, &vec![0xbe; times]))
+}
+
+#[test]
+fn message_that_expands_too_much_is_left_raw_and_its_stream_goes_on() {
+    let texts = summaries(&[long_table_entry(), repeated_entry(1000), repeated_entry(1)]);
+    assert!(texts[1] == "raw");
+    assert!(texts[2].starts_with("grpc-message=xxx"));
+}
+
+#[test]
+fn all_wanted_messages_share_one_budget() {
+    let messages = [long_table_entry(), repeated_entry(1), repeated_entry(1)];
+    let is_decoded = |is_wanted: [bool; 3]| {
+        let texts = summaries_within(Budget(10_000), &messages, &is_wanted);
+        Vec::from_iter(texts.iter().map(|it| it.starts_with("grpc-message=")))
+    };
+    assert_eq!(is_decoded([true, true, true]), [true, true, false]);
+    assert_eq!(is_decoded([false, true, true]), [false, true, true]);
+}
+
+#[test]
+fn gzip_is_undone_only_within_the_budget() {
+    let messages = [1, 3].map(|stream| request(&frame(0, 1, stream, &gzip(&[b'a'; 6000]))));
+    let texts = summaries_within(Budget(10_000), &messages, &[true; 2]);
+    assert_eq!(texts[0].len(), 6000);
+    assert!(texts[1].starts_with("0x1f8b"));
 }
 
 #[test]
