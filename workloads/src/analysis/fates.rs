@@ -11,7 +11,7 @@ use checker::history::{History, Nanos, OpId, Operation, Outcome};
 
 use super::summary::Conduct;
 use super::timeline::Timeline;
-use super::versions::{Key, Read, Write, keys};
+use super::versions::{Key, Read, ReadIndex, keys};
 
 /// How long a node gets to catch up with a write, in nanoseconds. The time starts when the write is acknowledged or
 /// when the node last rejoins, whichever is later.
@@ -107,8 +107,9 @@ pub(super) fn missed_writes<'a>(
     let load_end = super::liveness::final_reads_start(history, conduct);
     let keys = keys(history);
     for key in &keys {
+        let summary = LazyCell::new(|| KeySummary::of(key, load_end));
         for place in key.missed() {
-            let missed = trace(key, place, timeline, conduct, load_end);
+            let missed = trace(key, &summary, place, timeline, conduct, load_end);
             let id = missed.write.id();
             if by_id.get(&id).is_none_or(|known| missed.fate < known.fate) {
                 by_id.insert(id, missed);
@@ -199,8 +200,50 @@ pub(super) fn proved_divergence<'a>(
     if is_proved { all } else { Vec::new() }
 }
 
+/// What `trace` needs to know about a whole key. It is computed once, because a key can have many missed writes.
+struct KeySummary<'k, 'a> {
+    reads: ReadIndex<'k, 'a>,
+    /// The number of final reads at each node.
+    final_reads: BTreeMap<Option<&'a str>, usize>,
+    /// The index of the last write that each node acknowledged.
+    last_writes: BTreeMap<Option<&'a str>, usize>,
+    /// For each write, the last acknowledgement of any write after it.
+    replaced_at: Vec<Option<Nanos>>,
+    /// For each write, whether any read returned it.
+    is_returned: Vec<bool>,
+}
+
+impl<'k, 'a> KeySummary<'k, 'a> {
+    fn of(key: &'k Key<'a>, load_end: Nanos) -> Self {
+        let (mut final_reads, mut is_returned) = (BTreeMap::new(), vec![false; key.writes.len()]);
+        for read in &key.reads {
+            if read.operation.invoked_at() >= load_end {
+                *final_reads.entry(read.operation.node()).or_default() += 1;
+            }
+            read.sources.iter().for_each(|place| is_returned[*place] = true);
+        }
+        let (mut last_writes, mut replaced_at) = (BTreeMap::new(), vec![None; key.writes.len()]);
+        let mut latest = None;
+        for (place, write) in key.writes.iter().enumerate().rev() {
+            replaced_at[place] = latest;
+            latest = latest.max(write.acknowledged_at());
+            if write.acknowledged_at().is_some() {
+                last_writes.entry(write.operation.node()).or_insert(place);
+            }
+        }
+        Self {
+            reads: ReadIndex::of(key),
+            final_reads,
+            last_writes,
+            replaced_at,
+            is_returned,
+        }
+    }
+}
+
 fn trace<'a>(
     key: &Key<'a>,
+    summary: &KeySummary<'_, 'a>,
     place: usize,
     timeline: &Timeline<'_>,
     conduct: &Conduct,
@@ -209,25 +252,23 @@ fn trace<'a>(
     let write = key.writes[place].operation;
     let start = |read: &Read<'_>| read.operation.invoked_at();
     let is_connected = |read: &&Read<'_>| start(read) >= load_end || !timeline.is_isolated(read.operation);
-    let all_misses: Vec<&Read<'a>> = key.reads.iter().filter(|read| key.misses(read, place)).collect();
+    let all_misses: Vec<&Read<'a>> = summary.reads.misses(place).collect();
     let misses: Vec<&Read<'a>> = all_misses.iter().copied().filter(is_connected).collect();
     let first_miss = misses.first().unwrap_or(&all_misses[0]).operation;
-    let shows = |read: &&Read<'_>| key.shows(read, place, first_miss.invoked_at());
-    let sightings: Vec<&Read<'a>> = key.reads.iter().filter(shows).filter(is_connected).collect();
+    // Of the sightings that ended before both the first miss and the final reads, only the last one matters.
+    let split = start(all_misses[0]).min(load_end);
+    let (mut early, late) = summary.reads.sightings(place, first_miss.invoked_at(), split);
+    let last_early = early.rfind(is_connected).into_iter();
+    let sightings: Vec<&Read<'a>> = last_early.chain(late.filter(is_connected)).collect();
 
-    let finals = final_states(key, place, &misses, &sightings, load_end);
+    let finals = final_states(&summary.final_reads, &misses, &sightings, load_end);
     let ends_with = |has: bool| finals.values().any(|found| *found == has);
     // A node that stays the only writer, and never misses the write, has not been replaced: the others may only lag.
-    let successors = key.writes[place + 1..]
-        .iter()
-        .filter(|it| it.acknowledged_at().is_some());
-    let is_sole_writer = BTreeSet::from_iter(successors.map(|it| it.operation.node()))
-        == BTreeSet::from([write.node()])
+    let later_writers = summary.last_writes.iter().filter(|(_, last)| **last > place);
+    let is_sole_writer = later_writers.map(|(node, _)| *node).eq([write.node()])
         && all_misses.iter().all(|it| it.operation.node() != write.node());
     // An overwritten write is not lost just because some nodes end with an even older value.
-    let final_reads = key.reads.iter().filter(|read| start(read) >= load_end);
-    let final_nodes = BTreeSet::from_iter(final_reads.map(|read| read.operation.node()));
-    let is_kept = finals.len() < final_nodes.len();
+    let is_kept = finals.len() < summary.final_reads.len();
 
     let seen_after = |miss: &Read<'_>| {
         let later = |sighting: &&&Read<'_>| sighting.operation.completed_at() > Some(start(miss));
@@ -289,11 +330,11 @@ fn trace<'a>(
     let earliest = first_to_end(all_misses.iter().copied()).unwrap_or(all_misses[0]);
     let decisive = decisive_miss(fate, &misses, &sightings).unwrap_or(earliest);
     let last_miss = all_misses[all_misses.len() - 1];
-    let is_replacement = |it: &Write<'_>| it.acknowledged_at() > Some(start(last_miss));
+    let later_reads = &key.reads[summary.reads.first_open(start(last_miss))..];
     let is_newer = |read: &Read<'_>| start(read) > start(last_miss) && !key.lacks(read, place);
     let is_overwritten = fate == Fate::Undecided
         && !key.is_collection
-        && (key.writes[place + 1..].iter().any(is_replacement) || key.reads.iter().any(is_newer));
+        && (summary.replaced_at[place] > Some(start(last_miss)) || later_reads.iter().any(is_newer));
 
     let sighting = match fate {
         Fate::Hidden => sightings.iter().find(|read| start(read) > start(decisive)),
@@ -316,7 +357,7 @@ fn trace<'a>(
         is_overwritten,
         write,
         fate,
-        was_returned: key.reads.iter().any(|read| read.sources.contains(&place)),
+        was_returned: summary.is_returned[place],
         misses: all_misses.iter().map(|read| read.operation).collect(),
         first_miss,
         present_at: before_miss.fold(write.invoked_at(), Nanos::max),
@@ -352,28 +393,24 @@ fn decisive_miss<'r, 'a>(
         .filter(|_| matches!(fate, Fate::Lost | Fate::Diverged))
 }
 
-/// Maps each node to whether any of its final reads shows the write `key.writes[place]`. A node is omitted if its final
-/// reads neither show the write nor all miss it.
+/// Maps each node to whether any of its final reads shows a write. A node is omitted if its final reads neither show the
+/// write nor all miss it. `final_reads` is the number of final reads at each node.
 fn final_states<'a>(
-    key: &Key<'a>,
-    place: usize,
+    final_reads: &BTreeMap<Option<&'a str>, usize>,
     misses: &[&Read<'a>],
     sightings: &[&Read<'a>],
     load_end: Nanos,
 ) -> BTreeMap<Option<&'a str>, bool> {
-    let start = |read: &Read<'_>| read.operation.invoked_at();
-    let mut finals: Vec<(&Read<'a>, bool)> = misses.iter().map(|read| (*read, false)).collect();
-    finals.extend(sightings.iter().map(|read| (*read, true)));
-    finals.retain(|(read, _)| start(read) >= load_end);
+    let final_node =
+        |read: &&Read<'a>| (read.operation.invoked_at() >= load_end).then(|| read.operation.node());
+    let mut final_misses = BTreeMap::new();
+    for node in misses.iter().filter_map(final_node) {
+        *final_misses.entry(node).or_insert(0) += 1;
+    }
     // Ignore a miss if another final read at the same node does not miss the write. That node was only catching up, or
     // served a stale read.
-    let has_moved_on = |miss: &Read<'_>| {
-        let mut finals = key.reads.iter().filter(|read| start(read) >= load_end);
-        finals.any(|read| read.operation.node() == miss.operation.node() && !key.misses(read, place))
-    };
-    finals.retain(|(read, has)| *has || !has_moved_on(read));
+    final_misses.retain(|node, count| final_reads[node] == *count);
+    let mut finals = BTreeMap::from_iter(final_misses.into_keys().map(|node| (node, false)));
+    finals.extend(sightings.iter().filter_map(final_node).map(|node| (node, true)));
     finals
-        .iter()
-        .map(|(read, has)| (read.operation.node(), *has))
-        .collect()
 }

@@ -137,20 +137,103 @@ impl Key<'_> {
                 write.effective_by = write.effective_by.min(seen);
             }
         }
+        // For each write, the one that took effect last among it and the earlier writes of its value.
+        let mut newest = Vec::from_iter(0..self.writes.len());
+        for pair in by_value.values().flat_map(|places| places.windows(2)) {
+            if self.writes[newest[pair[0]]].effective_by > self.writes[pair[1]].effective_by {
+                newest[pair[1]] = newest[pair[0]];
+            }
+        }
         for read in &mut self.reads {
-            let possible = |place: &&usize| {
-                let write = self.writes[**place].operation;
-                Some(write.invoked_at()) < read.operation.completed_at()
+            let is_possible = |place: &usize| {
+                Some(self.writes[*place].operation.invoked_at()) < read.operation.completed_at()
             };
-            let sources = writers(read).iter().filter(possible);
-            let source = sources.max_by_key(|place| self.writes[**place].effective_by);
+            let possible = &writers(read)[..writers(read).partition_point(is_possible)];
+            let source = possible.last().map(|place| newest[*place]);
             read.as_of = match source {
-                Some(place) => self.writes[*place].effective_by,
+                Some(place) => self.writes[place].effective_by,
                 None if read.value.is_nil() => Nanos(0),
                 None => NEVER,
             };
             read.sources.extend(source);
         }
+    }
+}
+
+/// Finds the reads of a key that concern one write, without a pass over all of them.
+pub(super) struct ReadIndex<'k, 'a> {
+    key: &'k Key<'a>,
+    /// For each read, the time by which it and all reads before it had ended.
+    ended_by: Vec<Nanos>,
+    /// For each read, the index of the next read that returned an older state, or else the number of reads.
+    next_older: Vec<usize>,
+}
+
+impl<'k, 'a> ReadIndex<'k, 'a> {
+    pub(super) fn of(key: &'k Key<'a>) -> Self {
+        let reads = &key.reads;
+        let ended_by = reads.iter().scan(Nanos(0), |latest, read| {
+            *latest = read.operation.completed_at().unwrap_or(NEVER).max(*latest);
+            Some(*latest)
+        });
+        let mut next_older = vec![reads.len(); reads.len()];
+        for (index, read) in reads.iter().enumerate().rev() {
+            let mut next = index + 1;
+            while reads.get(next).is_some_and(|it| it.as_of >= read.as_of) {
+                next = next_older[next];
+            }
+            next_older[index] = next;
+        }
+        Self {
+            key,
+            ended_by: ended_by.collect(),
+            next_older,
+        }
+    }
+
+    /// The reads that miss the write at `place`.
+    pub(super) fn misses(&self, place: usize) -> impl Iterator<Item = &'k Read<'a>> {
+        let written = self.key.writes[place].operation.invoked_at();
+        (self.not_newer(self.first_open(written), written)).filter(move |read| self.key.misses(read, place))
+    }
+
+    /// The reads that [show](Key::shows) the write at `place`, in two parts. The first part has only reads that ended
+    /// before `split`.
+    pub(super) fn sightings(
+        &self,
+        place: usize,
+        cutoff: Nanos,
+        split: Nanos,
+    ) -> (
+        impl DoubleEndedIterator<Item = &'k Read<'a>>,
+        impl Iterator<Item = &'k Read<'a>>,
+    ) {
+        let write = &self.key.writes[place];
+        let first = self.first_open(write.operation.invoked_at());
+        let split = self.first_open(split).max(first);
+        let shows = move |read: &&Read<'_>| self.key.shows(read, place, cutoff);
+        let later = self.not_newer(split, write.effective_by.max(cutoff));
+        (
+            self.key.reads[first..split].iter().filter(shows),
+            later.filter(shows),
+        )
+    }
+
+    /// The index of the first read that had not ended before `at`. A collection's reads can show a write at any time,
+    /// and need not be in order, so none of them is skipped.
+    pub(super) fn first_open(&self, at: Nanos) -> usize {
+        (self.ended_by).partition_point(|ended| *ended < at && !self.key.is_collection)
+    }
+
+    /// The reads from index `next` on, except those of a register that returned a state newer than `as_of`.
+    fn not_newer(&self, mut next: usize, as_of: Nanos) -> impl Iterator<Item = &'k Read<'a>> {
+        std::iter::from_fn(move || {
+            while self.key.reads.get(next)?.as_of > as_of && !self.key.is_collection {
+                next = self.next_older[next];
+            }
+            next += 1;
+            Some(&self.key.reads[next - 1])
+        })
     }
 }
 
@@ -265,11 +348,12 @@ impl<'a> Keys<'a> {
                 .filter(move |dequeue| dequeue.outcome() == outcome)
         };
         let queue = self.by_name.entry(key.clone()).or_default();
-        let taken_at = |write: &Write<'_>| {
-            let taker = with_outcome(Outcome::Ok).find(|dequeue| dequeue.output() == write.value);
-            taker.map(|dequeue| dequeue.invoked_at())
-        };
-        let mut taken: Vec<Option<Nanos>> = queue.writes.iter().map(taken_at).collect();
+        // Collect in reverse, so that the first operation with each element stays.
+        let takers = with_outcome(Outcome::Ok).rev();
+        let taken_at = BTreeMap::from_iter(takers.map(|it| (it.output(), it.invoked_at())));
+        let writes = queue.writes.iter().rev();
+        let enqueued_at = BTreeMap::from_iter(writes.map(|it| (&it.value, it.operation.invoked_at())));
+        let mut taken = Vec::from_iter(queue.writes.iter().map(|it| taken_at.get(&it.value).copied()));
         // Each indeterminate dequeue may have taken one of the acknowledged elements that were never returned.
         let untaken = (taken.iter_mut().zip(&queue.writes))
             .filter(|(at, write)| at.is_none() && write.acknowledged_at().is_some());
@@ -279,8 +363,7 @@ impl<'a> Keys<'a> {
         for &dequeue in with_outcome(Outcome::Ok) {
             let is_taken = |(_, at): &(_, &Option<Nanos>)| at.is_some() && **at < dequeue.completed_at();
             let elements = queue.writes.iter().zip(&taken).filter(is_taken);
-            let returned = queue.writes.iter().find(|write| write.value == dequeue.output());
-            let enqueued_at = returned.map_or(NEVER, |write| write.operation.invoked_at());
+            let enqueued_at = enqueued_at.get(&dequeue.output()).copied().unwrap_or(NEVER);
             queue.reads.push(Read {
                 operation: dequeue,
                 value: Value::List(elements.map(|(write, _)| write.value.clone()).collect()),
@@ -312,5 +395,47 @@ impl<'a> Keys<'a> {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::generate::{Bug, Simulation, Values};
+
+    use super::*;
+
+    fn ids<'r, 'a: 'r>(reads: impl Iterator<Item = &'r Read<'a>>) -> Vec<checker::history::OpId> {
+        reads.map(|read| read.operation.id()).collect()
+    }
+
+    #[test]
+    fn read_index_finds_the_same_reads_as_a_full_pass() {
+        let mut misses = 0;
+        for seed in 0..24 {
+            let simulation = Simulation {
+                seed,
+                operations: 200,
+                unknown: 0.1,
+                clock: [1, 500_000][seed as usize % 2],
+                values: [Values::Distinct, Values::Few(5), Values::Distinct][seed as usize % 3],
+                bug: [Bug::StaleReads(0.3), Bug::LostUpdates(0.3)][seed as usize / 12],
+                ..Simulation::default()
+            };
+            let history = simulation.history().expect("a valid history");
+            let key = &keys(&history)[0];
+            let index = ReadIndex::of(key);
+            for place in 0..key.writes.len() {
+                let expected = ids(key.reads.iter().filter(|read| key.misses(read, place)));
+                assert_eq!(ids(index.misses(place)), expected, "seed {seed}");
+                misses += expected.len();
+                for cutoff in key.reads.iter().step_by(20).map(|it| it.operation.invoked_at()) {
+                    let expected = ids(key.reads.iter().filter(|read| key.shows(read, place, cutoff)));
+                    let (early, late) = index.sightings(place, cutoff, cutoff);
+                    let early = early.inspect(|it| assert!(it.operation.completed_at() < Some(cutoff)));
+                    assert_eq!(ids(early.chain(late)), expected, "seed {seed}");
+                }
+            }
+        }
+        assert!(misses > 100, "{misses}");
     }
 }
