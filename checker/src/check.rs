@@ -248,6 +248,66 @@ struct Found {
 
 /// Histories with fewer operations than this are checked on one thread.
 const WORTH_THREADS: usize = 4096;
+/// The moves that each key's search gets in each round, in units of `BASE_MOVES` plus one for each event. The limits
+/// keep a key that is hard to decide from delaying a plain violation on another key. The last round has no limit.
+const ROUNDS: [u64; 3] = [2, 16, u64::MAX];
+const BASE_MOVES: u64 = 32_768;
+
+/// Searches the subhistories of `order`, and returns their findings in that order. If `has_priority`, the first of them
+/// is searched to the end, whatever the others show.
+fn search_subhistories<D: Compile>(
+    history: &History,
+    domain: &D,
+    subhistories: &Subhistories,
+    order: &[usize],
+    has_priority: bool,
+    options: &CheckOptions,
+    budget: &Budget,
+) -> Vec<(usize, Finding)> {
+    let stopped = || Finding::Exhausted(Exhausted::Stopped, Stand::default());
+    let mut findings = Vec::from_iter(order.iter().map(|&at| (at, stopped())));
+    let is_open = |finding: &Finding| {
+        matches!(
+            finding,
+            Finding::Exhausted(Exhausted::Stopped | Exhausted::Time, _)
+        )
+    };
+    let stops_early = options.violations == Violations::First;
+    // Report the first violation of the first round that has one, regardless of which thread finishes first.
+    let first_illegal = AtomicUsize::new(usize::MAX);
+    for units in ROUNDS {
+        let open = findings.iter().filter(|(_, finding)| is_open(finding)).count();
+        let one = |room: &mut Room, (place, (at, finding)): (usize, &mut (usize, Finding))| {
+            if !is_open(finding) || stops_early && first_illegal.load(Ordering::Relaxed) < place {
+                return;
+            }
+            let moments = subhistories.moments(history, *at);
+            let mut meter = budget.meter();
+            if stops_early && open > 1 && !(has_priority && place == 0) {
+                meter = meter.with_move_limit(units.saturating_mul(BASE_MOVES + moments.len() as u64));
+            }
+            let found = caught(|| search_one(history, domain, &moments, room, &mut meter));
+            *finding = found.unwrap_or_else(|failure| {
+                // The panic may have left the scratch buffers inconsistent.
+                *room = Room::default();
+                Finding::Failed(failure)
+            });
+            if matches!(finding, Finding::Illegal(_)) {
+                first_illegal.fetch_min(place, Ordering::Relaxed);
+            }
+        };
+        if history.len() < WORTH_THREADS || open < 2 {
+            let mut room = Room::default();
+            (findings.iter_mut().enumerate()).for_each(|numbered| one(&mut room, numbered));
+        } else {
+            (findings.par_iter_mut().enumerate()).for_each_init(Room::default, one);
+        }
+        if budget.is_over() || first_illegal.load(Ordering::Relaxed) != usize::MAX {
+            break;
+        }
+    }
+    findings
+}
 
 fn check_subhistories<D: Compile>(
     history: &History,
@@ -259,38 +319,19 @@ fn check_subhistories<D: Compile>(
 ) -> Found {
     let key_of = |at| subhistories.key(at).present().map(|key| history.pool.value(key));
     let mut order = subhistories.largest_first();
-    if let Some(place) = first.and_then(|_| order.iter().position(|&at| key_of(at).as_ref() == first)) {
+    let priority = first.and_then(|_| order.iter().position(|&at| key_of(at).as_ref() == first));
+    if let Some(place) = priority {
         order[..=place].rotate_right(1);
     }
-    // Report the first violation in this order, regardless of which thread finishes first.
-    let first_illegal = AtomicUsize::new(usize::MAX);
-    let one = |room: &mut Room, (place, &at): (usize, &usize)| {
-        if options.violations == Violations::First && first_illegal.load(Ordering::Relaxed) < place {
-            return (at, Finding::Exhausted(Exhausted::Stopped, Stand::default()));
-        }
-        let moments = subhistories.moments(history, at);
-        let finding = caught(|| search_one(history, domain, &moments, room, &mut budget.meter()));
-        let finding = finding.unwrap_or_else(|failure| {
-            // The panic may have left the scratch buffers inconsistent.
-            *room = Room::default();
-            Finding::Failed(failure)
-        });
-        if matches!(finding, Finding::Illegal(_)) {
-            first_illegal.fetch_min(place, Ordering::Relaxed);
-        }
-        (at, finding)
-    };
-    let findings: Vec<(usize, Finding)> = if history.len() < WORTH_THREADS || order.len() < 2 {
-        let mut room = Room::default();
-        let order = order.iter().enumerate();
-        order.map(|numbered| one(&mut room, numbered)).collect()
-    } else {
-        order
-            .par_iter()
-            .enumerate()
-            .map_init(Room::default, one)
-            .collect()
-    };
+    let findings = search_subhistories(
+        history,
+        domain,
+        subhistories,
+        &order,
+        priority.is_some(),
+        options,
+        budget,
+    );
     let illegal = |(_, finding): &&(usize, Finding)| matches!(finding, Finding::Illegal(_));
     let illegal_keys = if options.violations == Violations::All {
         findings

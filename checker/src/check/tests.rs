@@ -1,6 +1,7 @@
 //! Tests of failing models, and regression histories.
 
 use super::*;
+use crate::generate::{Bug, Simulation};
 use crate::history::EventKind::{self, Invoke, Ok};
 use crate::history::{Event, Header, Nanos, ProcessId};
 use crate::model::fragile;
@@ -114,4 +115,47 @@ fn the_counterexample_is_about_the_key_that_was_asked_for_first() {
         };
         assert_eq!(found.key, Some(Value::from(expected)), "{first} first");
     }
+}
+
+#[test]
+fn a_key_that_is_hard_to_decide_does_not_delay_a_violation_on_another() {
+    let hard = Simulation {
+        seed: 1,
+        operations: 20_000,
+        processes: 10,
+        unknown: 0.02,
+        bug: Bug::LostUpdates(0.05),
+        ..Simulation::default()
+    };
+    let mut events = Vec::from_iter(hard.events());
+    events
+        .iter_mut()
+        .for_each(|it| it.key = Some(Value::from("hard")));
+    let end = events.last().expect("there are events").time;
+    for (kind, value) in [(Invoke, Value::Nil), (Ok, Value::Int(1))] {
+        let mut event = Event::new(events.len() as u64, end, ProcessId(1 << 20), kind, "get", value);
+        event.key = Some(Value::from("plain"));
+        events.push(event);
+    }
+    let history = History::from_events(Header::for_model("kv"), events).expect("a history");
+    let (options, budget) = (
+        CheckOptions::default(),
+        Budget::new(None, None).at_most(1_000_000),
+    );
+    let question = Question {
+        history: &history,
+        options: &options,
+        budget: &budget,
+        first: None,
+    };
+    let analysis = with_domain(
+        &history,
+        &model_settings(&history, &options, ModelName::Kv),
+        question,
+    );
+    let Verdict::Illegal(found) = analysis.expect("a domain").expect("checked").verdict else {
+        panic!("the value that was read was never written");
+    };
+    assert_eq!(found.key, Some(Value::from("plain")));
+    assert!(!budget.is_over());
 }

@@ -30,6 +30,8 @@ pub(crate) struct Window<B> {
     pub(crate) traceless: B,
     /// The number of indeterminate operations invoked so far, for each class in `optional`.
     available: Vec<u32>,
+    /// The length of `available` without its trailing zeros.
+    offers: usize,
     /// The index of each class in `optional`.
     place: Vec<u32>,
     optional: Vec<ClassId>,
@@ -83,6 +85,7 @@ impl<B: Mask> Window<B> {
             observations: B::none(count),
             traceless: B::none(count),
             available: vec![0; optional.len()],
+            offers: 0,
             place,
             optional,
             optional_after,
@@ -113,9 +116,9 @@ impl<B: Mask> Window<B> {
         self.kinds[call.0 as usize]
     }
 
-    /// The number of classes with indeterminate operations, over the whole subhistory.
+    /// The number of classes to [offer](Self::offer). The others have no indeterminate operation that has been invoked.
     pub(crate) fn offers(&self) -> usize {
-        self.optional.len()
+        self.offers
     }
 
     /// The class at this index, and the number of its indeterminate operations invoked so far.
@@ -150,7 +153,9 @@ impl<B: Mask> Window<B> {
         }
         match moment {
             Moment::Invoked(call) if problem.call(call).need == Need::Optional => {
-                self.available[self.place[problem.call(call).class.0 as usize] as usize] += 1;
+                let place = self.place[problem.call(call).class.0 as usize] as usize;
+                self.available[place] += 1;
+                self.offers = self.offers.max(place + 1);
             }
             Moment::Invoked(call) => {
                 let slot = self.slot(call);
@@ -181,6 +186,9 @@ impl<B: Mask> Window<B> {
             match moment {
                 Moment::Invoked(call) if problem.call(call).need == Need::Optional => {
                     self.available[self.place[problem.call(call).class.0 as usize] as usize] -= 1;
+                    while self.available[..self.offers].last() == Some(&0) {
+                        self.offers -= 1;
+                    }
                 }
                 Moment::Invoked(call) => {
                     let slot = self.slot(call);
