@@ -5,12 +5,10 @@ use std::io::{self, Read};
 use crate::read::limits::LONGEST;
 use crate::read::source::Source;
 
-/// A block of whole lines.
+/// A block of whole lines. Only the last block may end without a newline.
 #[derive(Debug, Default)]
 pub(super) struct Block {
     pub(super) bytes: Vec<u8>,
-    /// Whether the last line ends with a newline. Only the last block may lack one.
-    pub(super) ended: bool,
     /// The line that begins here is longer than [`LONGEST`]; the block then holds nothing else.
     pub(super) too_long: bool,
 }
@@ -36,6 +34,11 @@ impl<'a> Blocks<'a> {
         }
     }
 
+    /// Whether it is known that no block follows.
+    pub(super) fn is_empty(&self) -> bool {
+        self.over && self.left.is_empty()
+    }
+
     /// Reads the next block into the reused buffer `room`. The buffer is overwritten without being cleared, which
     /// saves a pass over it.
     pub(super) fn next(&mut self, mut room: Vec<u8>) -> io::Result<Option<Block>> {
@@ -55,7 +58,6 @@ impl<'a> Blocks<'a> {
                 room.truncate(before + end + 1);
                 return Ok(Some(Block {
                     bytes: room,
-                    ended: true,
                     too_long: false,
                 }));
             }
@@ -63,7 +65,6 @@ impl<'a> Blocks<'a> {
                 self.over = true;
                 return Ok(Some(Block {
                     bytes: Vec::new(),
-                    ended: true,
                     too_long: true,
                 }));
             }
@@ -71,7 +72,6 @@ impl<'a> Blocks<'a> {
         room.truncate(filled);
         Ok((!room.is_empty()).then_some(Block {
             bytes: room,
-            ended: false,
             too_long: false,
         }))
     }
@@ -105,7 +105,7 @@ mod tests {
             let mut blocks = Blocks::new(Source::new(text.as_bytes(), &Default::default()).expect("memory"));
             let mut all = Vec::new();
             while let Some(block) = blocks.next(vec![7; 10]).expect("memory") {
-                assert_eq!(block.ended, block.bytes.ends_with(b"\n"));
+                assert!(block.bytes.ends_with(b"\n") || blocks.is_empty());
                 all.extend_from_slice(&block.bytes);
             }
             assert!(all == text.as_bytes());

@@ -212,9 +212,9 @@ impl<'a> JsonLines<'a> {
         let Some((block, from)) = self.first.take() else {
             return Ok(());
         };
-        let ends = !block.ended || block.too_long;
         let mut batch = vec![Parsed::from(block, from, Parsed::default())];
-        if ends {
+        // Starting the threads would take longer than reading a short history.
+        if self.blocks.is_empty() {
             return self.feeder.all(batch, sink).map(drop);
         }
         let mut rooms = Vec::new();
