@@ -102,7 +102,7 @@ pub(super) fn unframe(messages: &[Message], is_wanted: &[bool], budget: &mut Bud
             contents.room = room;
             let stream = streams.entry((message.link, message.ports)).or_default();
             let read = catch_unwind(AssertUnwindSafe(|| {
-                stream.read(message, &mut calls, &mut contents)
+                stream.read(message, &mut calls, &mut contents);
             }));
             budget.0 -= room - contents.room;
             match read {
