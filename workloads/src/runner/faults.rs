@@ -95,7 +95,7 @@ impl Watch {
                 .filter(|(_, it)| **it != ProcessChange::Pause)
             {
                 if let Some(calls) = lab.last_disk_calls(node, CALLS_BEFORE_A_KILL) {
-                    value[LAST_CALLS][node.as_str()] = calls.iter().map(|it| redact(it)).collect();
+                    value[LAST_CALLS][node.as_str()] = calls.iter().map(|it| redact(it.trim_end())).collect();
                 }
             }
         }
