@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::grudge::Shape;
 use super::hold::HoldPoint;
 use super::kind::FaultKind;
+use super::kind::script::Script;
 use super::node::NodeId;
 use super::target::Target;
 use super::trigger::{Event, OTHERS, TRIGGER, Trigger};
@@ -65,6 +66,23 @@ impl FaultSpec {
             _ => vec![name.clone()],
         };
         self.kind.renamed(&meant).into()
+    }
+
+    /// Its script, if it is one.
+    pub fn script(&self) -> Option<&Script> {
+        match &self.kind {
+            FaultKind::Script(script) => Some(script),
+            _ => None,
+        }
+    }
+
+    /// The faults that it injects, if it is a script.
+    pub fn scripted(&self) -> impl Iterator<Item = Self> {
+        self.script()
+            .into_iter()
+            .flat_map(Script::faults)
+            .flatten()
+            .map(Self::from)
     }
 
     /// Whether it targets `others`, which depends on the size of the cluster.

@@ -16,11 +16,11 @@ use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
 use super::hold::Hold;
 use super::triggers::holds_fsyncs;
-use super::{ClusterKind, RunArgs, Settings, scenario};
+use super::{ClusterKind, RunArgs, Settings};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
-use crate::system::scenario::PREFIX;
+use crate::system::scenario::{self, PREFIX};
 use crate::system::{Bindings, Dependency, DriverKind, Durability, System, aimed_at_each, nearest};
 use crate::workload::AnyWorkload;
 
@@ -289,11 +289,7 @@ pub(crate) fn promises_recovery(system: &System, fault: &FaultSpec) -> bool {
         _ => fault,
     };
     let mut companions = Hold::of(fault).map_or(Vec::new(), |hold| hold.companions());
-    companions.extend(
-        scenario::script_of(fault)
-            .into_iter()
-            .flat_map(scenario::faults_of),
-    );
+    companions.extend(fault.scripted());
     !companions
         .iter()
         .chain([fault, general])
@@ -480,7 +476,7 @@ pub(super) fn families(
         }
     }
     // A scenario is refused later, with its step.
-    let is_aimed = |fault: &FaultSpec| fault.needs_leader() && scenario::script_of(fault).is_none();
+    let is_aimed = |fault: &FaultSpec| fault.needs_leader() && fault.script().is_none();
     let needs_leader = families
         .iter()
         .flatten()

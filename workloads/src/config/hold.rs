@@ -8,7 +8,6 @@ use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec, Target};
 
 use super::Settings;
-use super::scenario::script_of;
 
 /// The fields of [`FaultKind::Hold`].
 #[derive(Debug, Clone, PartialEq)]
@@ -236,7 +235,7 @@ impl Settings {
             .families
             .iter()
             .flatten()
-            .filter_map(script_of)
+            .filter_map(FaultSpec::script)
             .flat_map(|it| &it.steps);
         let is_function =
             |step: &Step| matches!(step.verb, Verb::Arm(Point::Exact(HoldPoint::Function { .. })));

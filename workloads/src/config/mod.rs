@@ -8,7 +8,7 @@ mod fit;
 pub(crate) mod hold;
 mod load;
 mod omitted;
-pub(crate) mod scenario;
+mod scenario;
 pub(crate) mod schedule;
 pub(crate) mod storm;
 #[cfg(test)]

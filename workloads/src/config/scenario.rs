@@ -1,50 +1,18 @@
-//! Finds a scenario by its name, and checks that a run can take each of its steps.
+//! Checks that a run can take each step of its scenarios.
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, bail};
 use nemesis::fault::HoldPoint;
-use nemesis::fault::script::{Condition, Point, Script, Step, Verb};
+use nemesis::fault::script::{Condition, Point, Step, Verb};
 use nemesis::{FaultKind, FaultSpec, Target};
 
 use super::faults::is_in_scope;
 use super::{Settings, triggers};
 use crate::cluster::ClusterSpec;
-use crate::system::{System, scenario};
-
-/// The script of a fault, if it is one.
-pub(crate) fn script_of(fault: &FaultSpec) -> Option<&Script> {
-    match &fault.kind {
-        FaultKind::Script(script) => Some(script),
-        _ => None,
-    }
-}
-
-/// The faults that a script injects.
-pub(crate) fn faults_of(script: &Script) -> impl Iterator<Item = FaultSpec> + use<> {
-    script.faults().into_iter().flatten().map(FaultSpec::from)
-}
-
-/// The scenario `name` of the system file, or else the built-in one.
-pub(super) fn named(name: &str, system: &System, nodes: usize) -> Result<FaultSpec> {
-    let mut all = scenario::built_in();
-    all.extend(system.scenarios.clone());
-    let names = Vec::from_iter(all.keys().map(String::as_str)).join(", ");
-    let found = all
-        .get(name)
-        .with_context(|| format!("unknown scenario `{name}`; choose from {names}"))?;
-    let script = found.script(name, &system.deployment, nodes);
-    let script = script.map_err(|(step, why)| anyhow!("{}: {why}", place(system, name, step)))?;
-    Ok(FaultKind::Script(script).into())
-}
-
-fn place(system: &System, name: &str, step: usize) -> String {
-    let line = system.scenarios.get(name).and_then(|it| it.lines.get(step));
-    let line = line.map(|line| format!(" (line {line} of the system file)"));
-    format!("scenario {name}, step {}{}", step + 1, line.unwrap_or_default())
-}
+use crate::system::scenario::place;
 
 /// Refuses a script with a step that the cluster cannot take, and a scenario with a fault that `[scope]` excludes.
 pub(super) fn check(config: &Settings, cluster: &ClusterSpec) -> Result<()> {
-    for script in config.families.iter().flatten().filter_map(script_of) {
+    for script in config.families.iter().flatten().filter_map(FaultSpec::script) {
         for (number, (step, fault)) in script.steps.iter().zip(script.faults()).enumerate() {
             let fault = fault.map(FaultSpec::from);
             let excluded =

@@ -12,7 +12,6 @@ use rand::{RngExt, SeedableRng};
 use super::Settings;
 use super::faults::{is_in_scope, promises_recovery, simulates_disk};
 use super::hold::Hold;
-use super::scenario::{self, script_of};
 use crate::analysis::consistency::Consistency;
 use crate::cluster::ClusterSpec;
 use crate::system::DriverKind;
@@ -91,15 +90,11 @@ pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
             let own = (hold.point != HoldPoint::Nothing).then(|| fault.clone());
             own.into_iter().chain(hold.companions()).collect()
         }
-        _ => match script_of(fault) {
-            Some(script) => {
-                let mut seen = BTreeSet::new();
-                scenario::faults_of(script)
-                    .filter(|it| seen.insert(it.label()))
-                    .collect()
-            }
-            None => vec![fault.clone()],
-        },
+        _ if fault.script().is_some() => {
+            let mut seen = BTreeSet::new();
+            fault.scripted().filter(|it| seen.insert(it.label())).collect()
+        }
+        _ => vec![fault.clone()],
     }
 }
 

@@ -229,7 +229,7 @@ impl ChosenFaults {
     /// Refuses a fault that the cluster cannot take, and a workload that lacks the faults that it needs.
     fn check(&self, workload: AnyWorkload, system: &System, spec: &ClusterSpec) -> Result<()> {
         let faults = || self.families.iter().flatten();
-        for fault in faults().filter(|it| super::scenario::script_of(it).is_none()) {
+        for fault in faults().filter(|it| it.script().is_none()) {
             if let Some(why) = spec.cannot(fault) {
                 if spec.is_on_loopback() {
                     bail!("cannot inject `{fault}`: {}", loopback_reason());

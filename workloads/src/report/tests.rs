@@ -254,7 +254,7 @@ fn long_proof_lists_the_faults_that_follow_its_operations() {
     let lines = super::context::faults(&faults, &[4500, 20_500, 50_000].map(|ms| Nanos(ms * MS)), None);
     let names = Vec::from_iter(lines.iter().filter_map(|line| line.split(' ').next()));
     assert_eq!(names, ["f5", "f6", "f7", "f21", "f22", "f23", "and"]);
-    assert!(lines[6].contains("these: 34 "), "{lines:?}");
+    assert!(lines[6].contains("these: 30 "), "{lines:?}");
 }
 
 #[test]

@@ -22,7 +22,6 @@ use super::sides::returning;
 use crate::client::Client;
 use crate::cluster::{Cluster, LeaderProber, Member};
 use crate::config::hold::Hold;
-use crate::config::scenario::script_of;
 use crate::config::storm;
 use crate::record::recorder::Recorder;
 use crate::system::{Deployment, System};
@@ -47,7 +46,7 @@ pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deplo
         } else if storm::is_composite(&step.fault) {
             let mut faults = storm::components(&step.fault);
             faults.retain(|fault| !storm::is_composite(fault));
-            if script_of(&step.fault).is_some() {
+            if step.fault.script().is_some() {
                 // Its nodes are chosen as it runs, so only the kinds of its faults can be checked.
                 faults.retain(|it| it.kind.action().is_none());
                 for fault in &faults {
@@ -76,7 +75,7 @@ pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deplo
         }
         step.fault = step.fault.caused_by(&nodes[0], nodes);
     }
-    plain.steps.retain(|step| script_of(&step.fault).is_none());
+    plain.steps.retain(|step| step.fault.script().is_none());
     Ok(nemesis.check_plan(&plain)?)
 }
 

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
+use anyhow::{Context, anyhow};
 use nemesis::backend::lab::MAX_NODES;
 use nemesis::fault::script::{Condition, Fault, Script, Step, Verb};
 use nemesis::plan::specs_named;
-use nemesis::{FaultKind, NodeId, Target};
+use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::System;
 use super::deployment::Deployment;
 use super::problem::{Problem, nearest};
 
@@ -33,6 +35,26 @@ pub(crate) struct Scenario {
 pub(crate) fn built_in() -> Scenarios {
     let mut file: BTreeMap<String, Scenarios> = toml::from_str(BUILT_IN).expect("tested");
     file.remove("scenario").unwrap_or_default()
+}
+
+/// The scenario `name` of the system file, or else the built-in one.
+pub(crate) fn named(name: &str, system: &System, nodes: usize) -> anyhow::Result<FaultSpec> {
+    let mut all = built_in();
+    all.extend(system.scenarios.clone());
+    let names = Vec::from_iter(all.keys().map(String::as_str)).join(", ");
+    let found = all
+        .get(name)
+        .with_context(|| format!("unknown scenario `{name}`; choose from {names}"))?;
+    let script = found.script(name, &system.deployment, nodes);
+    let script = script.map_err(|(step, why)| anyhow!("{}: {why}", place(system, name, step)))?;
+    Ok(FaultKind::Script(script).into())
+}
+
+/// Names a step in a message.
+pub(crate) fn place(system: &System, name: &str, step: usize) -> String {
+    let line = system.scenarios.get(name).and_then(|it| it.lines.get(step));
+    let line = line.map(|line| format!(" (line {line} of the system file)"));
+    format!("scenario {name}, step {}{}", step + 1, line.unwrap_or_default())
 }
 
 impl Scenario {

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::de::Error;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use units::Span;
@@ -324,10 +325,25 @@ impl<'de> Deserialize<'de> for Fault {
 // Implemented manually, because derived code cannot both flatten and refuse unknown fields.
 impl<'de> Deserialize<'de> for Step {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(StepVisitor)
+    }
+}
+
+/// An error that a visitor returns gets the position of its step.
+struct StepVisitor;
+
+impl<'de> Visitor<'de> for StepVisitor {
+    type Value = Step;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"a step, such as { kill = "leader" }"#)
+    }
+
+    fn visit_map<D: MapAccess<'de>>(self, map: D) -> Result<Step, D::Error> {
         const OPTIONS: [&str; 8] = [
             "as", "at", "not_at", "count", "pattern", "within", "optional", "began",
         ];
-        let fields = Map::deserialize(deserializer)?.into_iter();
+        let fields = Map::deserialize(MapAccessDeserializer::new(map))?.into_iter();
         let (options, verbs): (Map<_, _>, Map<_, _>) =
             fields.partition(|(name, _)| OPTIONS.contains(&name.as_str()));
         let parsed = verbs.iter().map(|(name, value)| {
@@ -352,7 +368,7 @@ impl<'de> Deserialize<'de> for Step {
         if let Some(name) = options.keys().find(|name| !fits(name)) {
             return Err(D::Error::custom(format!(
                 "{} takes no `{name}`; remove it",
-                Self::from(verb)
+                Step::from(verb)
             )));
         }
         let options = Options::deserialize(Value::Object(options)).map_err(D::Error::custom)?;
@@ -361,6 +377,6 @@ impl<'de> Deserialize<'de> for Step {
                 "awaiting `log` requires `pattern`, a regular expression",
             ));
         }
-        Ok(Self { verb, options })
+        Ok(Step { verb, options })
     }
 }

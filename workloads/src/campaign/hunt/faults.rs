@@ -8,7 +8,6 @@ use nemesis::fault::{DiskFault, Event, HoldPoint, MembershipChange, Side, StormP
 use nemesis::plan::{FaultStep, specs_named};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
 
-use super::described::Runnable;
 use crate::cluster::ClusterSpec;
 pub(super) use crate::config::killed;
 use crate::config::triggers::unsupported;
@@ -28,6 +27,13 @@ const LINKS: [&str; 5] = ["delay", "slow-leader", "loss", "duplicate", "reorder"
 
 /// The faults of the clients' connections, which every system on a network must withstand.
 const OF_CLIENTS: [&str; 4] = ["lost-reply", "hang-up", "connection-reset", "late-request"];
+
+/// A scenario that a hunt can run.
+#[derive(Debug, Clone)]
+pub(super) struct Runnable {
+    pub(super) name: String,
+    pub(super) steps: u32,
+}
 
 /// The faults for one cluster size.
 #[derive(Debug, Clone, Default)]

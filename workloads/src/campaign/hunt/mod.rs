@@ -22,6 +22,7 @@ mod pace;
 mod page;
 mod pods;
 mod reach;
+mod runnable;
 mod scenarios;
 mod schedule;
 mod search;

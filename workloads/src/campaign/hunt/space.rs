@@ -9,8 +9,8 @@ use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
-use super::described;
 use super::faults::{FaultSet, is_damage};
+use super::runnable;
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::{LeftOut, SHAPING_FLAGS, Settings, duration, of_a_dependency, prefers_write_once};
 use crate::system::{System, nearest};
@@ -114,7 +114,7 @@ impl Space {
         let mut refused = Vec::new();
         for (set, (probe, config)) in sizes.iter_mut().zip(&usable) {
             set.standard = standard_faults(set, probe, config);
-            refused.extend((!chosen).then(|| described::add_scenarios(set, probe, config)));
+            refused.extend((!chosen).then(|| runnable::add_scenarios(set, probe, config)));
         }
         let mut refused = refused.into_iter().next().unwrap_or_default();
         let unused = sizes[0]

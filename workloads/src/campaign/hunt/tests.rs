@@ -270,14 +270,13 @@ fn every_workload_and_scenario_has_a_turn_before_any_is_repeated() {
             hunt.space.workloads.len()
         );
         assert_eq!(turns(&first, Scenario("absence")).len(), 1);
-        let of_list = first
-            .iter()
-            .filter(|it| it.experiment.scenario.row().list == Some(List::Scenarios));
-        assert!(
-            of_list
-                .map(|it| &it.experiment)
-                .all(|it| !it.load.contains_key("param"))
-        );
+        let is_varied = |it: &Entry| it.experiment.load.contains_key("param");
+        let is_classic = |it: &Entry| it.scenarios().any(|it| it.row().is_classic(&hunt.space));
+        let after_classics =
+            (first.iter().rposition(|it| is_classic(it) && !is_varied(it))).expect("a classic");
+        let (before, after) = first.split_at(after_classics + 1);
+        assert!(!before.iter().any(is_varied));
+        assert!(after.iter().filter(|it| is_varied(it)).count() > after.len() / 2);
     }
 }
 
@@ -804,7 +803,7 @@ fn default_run_gets_at_most_a_third_of_the_budget() {
 #[ignore = "needs FUSE"]
 fn survey_has_each_basic_family_and_a_stop() {
     let survey = |flags: &str| {
-        let steps = turns(&all_once(&format!("{flags} --workload mix")), Scenario("survey")).concat();
+        let steps = turns(&all_once(&format!("{flags} --workload mix")), Scenario("survey")).remove(0);
         Vec::from_iter(steps.iter().map(|step| step.fault.label())).join(" ")
     };
     assert_eq!(
@@ -1076,7 +1075,7 @@ fn no_scenario_follows_one_that_may_cost_a_copy() {
 
 #[test]
 fn sizes_rates_and_kinds_of_fault_vary() {
-    let past = runs("--system zookeeper", 100);
+    let past = runs("--system zookeeper", 200);
     let rate = |entry: &Entry| entry.experiment.load.get("rate")?.parse::<u32>().ok();
     let is_slow_and_large =
         |entry: &Entry| entry.experiment.nodes == 5 && rate(entry).is_some_and(|rate| rate <= 50);

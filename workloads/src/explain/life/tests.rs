@@ -265,6 +265,21 @@ fn erased_write_that_outlived_its_leader_also_points_to_the_commit_rule() {
 }
 
 #[test]
+fn story_points_to_no_code_if_a_restart_could_explain_the_copies() {
+    let mut cluster = Cluster::new();
+    cluster
+        .store(1000, &[0, 1], LOG, VALUE)
+        .truncate(1500, &[0, 1], 1000);
+    assert!(cluster.life().sentence.contains("Look at"));
+    cluster.run.stop("kill", &["n2"], (1200, 1400));
+    let sentence = cluster.life().sentence;
+    assert!(
+        sentence.contains("kill") && !sentence.contains("Look at"),
+        "{sentence}"
+    );
+}
+
+#[test]
 fn copy_that_moves_into_a_snapshot_is_not_erased() {
     let mut cluster = Cluster::new();
     cluster.store(1000, &EVERY_NODE, LOG, VALUE);

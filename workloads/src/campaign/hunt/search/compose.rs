@@ -15,6 +15,7 @@ use crate::campaign::hunt::load::{self, Style};
 use crate::campaign::hunt::pace::Pace;
 use crate::campaign::hunt::schedule::Tries;
 use crate::campaign::hunt::space::Supported;
+use crate::campaign::hunt::table::Sizes;
 use crate::campaign::hunt::timeline::{Timeline, log_uniform, whole_millis};
 use crate::campaign::hunt::{avoid, vary};
 use crate::config::storm;
@@ -76,7 +77,14 @@ impl<'a> Search<'a> {
         (0..DRAWS).find_map(|_| {
             let (mut workload, mut set) = (item.workload, item.set);
             if item.is_repeat() && random.random_bool(0.4) {
-                workload = self.workloads_for(scenario).choose(random)?;
+                // A workload's first try is left to its own entry, which chooses the faults that suit it.
+                let mut tried = self.workloads_for(scenario);
+                tried.retain(|it| {
+                    self.runs(|run| run.workload == it.workload.name())
+                        .next()
+                        .is_some()
+                });
+                workload = tried.choose(random).unwrap_or(&workload);
             }
             if item.is_repeat() && !item.is_size_fixed {
                 // A single node can show only a few kinds of bug.
@@ -94,7 +102,8 @@ impl<'a> Search<'a> {
         random: &mut Random,
     ) -> Option<Experiment> {
         let row = scenario.row();
-        let params = match is_varied || self.varies_settings {
+        // The first try of `default` is the very run that a user gets from `workloads run`.
+        let params = match is_varied || self.varies_settings && row.sizes != Sizes::OfRun {
             true => vary::draw(self.space, workload, random),
             false => Params::new(),
         };
