@@ -141,7 +141,7 @@ impl Consistency {
             }
             Self::Durable if model != "set" && name != WRITE_ONCE.name => {
                 bail!(
-                    "the {name} workload overwrites its values, so it cannot check durability; use --workload set or write-once"
+                    "the {name} workload overwrites its values, so it cannot check durability; use --workload write-once, or set if the store can append"
                 )
             }
             _ => Ok(()),
@@ -334,7 +334,7 @@ mod tests {
             "{error:#}"
         );
         for (name, model, advice) in [
-            ("durable", "kv", "--workload set"),
+            ("durable", "kv", "--workload write-once"),
             ("eventual", "queue", "--workload register"),
             ("causal", "set", "--workload register"),
             ("serializable", "kv", "--workload list-append"),

@@ -15,7 +15,7 @@ use super::storm;
 use crate::simulation::Simulation;
 use crate::system::System;
 use crate::system::scenario::PREFIX;
-use crate::workload::{AnyWorkload, WRITE_ONCE};
+use crate::workload::{AnyWorkload, WRITE_ONCE, Workload};
 
 /// The flags that describe the keys or the operations of a workload.
 pub(crate) const SHAPING_FLAGS: [&str; 5] = ["keys", "ops-per-key", "key-distribution", "weights", "reserve"];
@@ -51,13 +51,23 @@ impl RunArgs {
         let ([picks_workload, picks_rate, picks_concurrency], usual) =
             (self.picks_load, &system.defaults.load);
         let mut args = self.clone();
-        if let Some(name) = usual.workload.as_ref().filter(|_| picks_workload) {
+        let consistency = self.consistency.as_ref().or(system.defaults.consistency.as_ref());
+        // A workload that overwrites its values cannot check that all of them are durable.
+        let is_useless = |name: &str| {
+            consistency.is_some_and(|it| it == "durable")
+                && Workload::named(name).is_some_and(|it| it.model == "kv" && *it != WRITE_ONCE)
+        };
+        if let Some(name) = usual
+            .workload
+            .as_ref()
+            .filter(|it| picks_workload && !is_useless(it))
+        {
             args.workload =
                 workload(name).map_err(|why| anyhow!("`workload = {name:?}` in [load]: {why}"))?;
         }
-        // A node that cargo builds has the profile of this program.
         args.nemesis
             .extend(args.scenario.take().map(|name| format!("{PREFIX}{name}")));
+        // A node that cargo builds has the profile of this program.
         if picks_rate && cfg!(debug_assertions) && system.node.cargo.is_some() {
             args.rate = args.rate.min(UNOPTIMISED_RATE);
         }
@@ -71,7 +81,6 @@ impl RunArgs {
                 && specs_named(name).is_some_and(|faults| storm::is_composite(&faults[0]))
         };
         if !args.nemesis.is_empty() && args.nemesis.iter().all(is_storm) {
-            let consistency = self.consistency.as_ref().or(system.defaults.consistency.as_ref());
             if picks_workload
                 && !self.shapes_workload
                 // `hold-connection` needs keys that are overwritten: a request that arrives late, after its retry, does

@@ -54,10 +54,15 @@ fn stopped_writing(history: &History, conduct: &Conduct) -> Option<Doubt> {
     let writes = (history.operations()).filter(|it| mutates(*it) && it.invoked_at().0 < conduct.load_end_ns);
     let (served, mut failed): (Vec<_>, Vec<_>) = writes.partition(|it| has_result(*it) || is_refused(it));
     let last = served.iter().filter_map(|it| it.completed_at()).max()?;
+    let has_failed_before = failed
+        .iter()
+        .any(|it| it.completed_at() < Some(Nanos(last.0.saturating_sub(SHORTEST_GAP_NS))));
     failed.retain(|it| it.completed_at() > Some(last));
     let gap = SHORTEST_GAP_NS.max(last.0 / served.len() as u64 * GAP_INTERVALS);
     let latest = failed.iter().max_by_key(|it| it.completed_at())?;
-    (failed.len() >= FEWEST_FAILURES as usize && latest.completed_at() >= Some(Nanos(last.0 + gap))).then(|| {
+    // A brief run of failures is usual only in a store that has had failures before.
+    let is_unusual = !has_failed_before || latest.completed_at() >= Some(Nanos(last.0 + gap));
+    (failed.len() >= FEWEST_FAILURES as usize && is_unusual).then(|| {
         DoubtKind::Unrecovered.because(format!(
             "no write succeeded from {last} to the end of the load: {}. The store has a limit, is overloaded, or has a \
              bug that needs no fault. See its logs",

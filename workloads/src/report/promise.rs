@@ -18,6 +18,7 @@ pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
     }
     match (analysis.question, &*analysis.model) {
         _ if Consistency::is_eventual(header) => "eventually consistent".to_owned(),
+        (_, "kv") if matches!(Consistency::of(header), Ok(Consistency::Durable)) => "durable".to_owned(),
         (_, "program") => "the workload's rules hold".to_owned(),
         (_, "broker-queue") => "delivered as promised".to_owned(),
         (_, "kafka-log") => "a consistent log".to_owned(),

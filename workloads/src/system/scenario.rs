@@ -1,7 +1,6 @@
 //! `[scenario.NAME]`: steps that a user has written, and the built-in scenarios.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroU32;
 
 use anyhow::{Context, anyhow};
 use nemesis::backend::lab::MAX_NODES;
@@ -25,7 +24,7 @@ pub(crate) type Scenarios = BTreeMap<String, Scenario>;
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
-    repeat: Option<NonZeroU32>,
+    repeat: Option<u32>,
     steps: Vec<Spanned<Step>>,
     /// The line of each step in its system file.
     #[serde(skip)]
@@ -70,6 +69,9 @@ impl Scenario {
                 "use only letters, digits, `-`, `_` and `.` in its name",
             ));
         }
+        if self.repeat == Some(0) {
+            return Err(Problem::new(section, "repeat", "it must be at least 1"));
+        }
         if self.steps.is_empty() {
             return Err(Problem::new(
                 section,
@@ -95,13 +97,14 @@ impl Scenario {
             nodes,
             names: BTreeSet::new(),
             is_armed: false,
+            has_fault: false,
         };
         let steps = self.steps.iter().enumerate();
         let steps =
             steps.map(|(place, step)| known.resolve(step.get_ref().clone()).map_err(|why| (place, why)));
         Ok(Script {
             name: name.to_owned(),
-            repeat: self.repeat.map_or(1, NonZeroU32::get),
+            repeat: self.repeat.unwrap_or(1),
             steps: steps.collect::<Result<_, _>>()?,
         })
     }
@@ -113,6 +116,8 @@ struct Known<'a> {
     nodes: usize,
     names: BTreeSet<String>,
     is_armed: bool,
+    /// Whether a fault is sure to be active.
+    has_fault: bool,
 }
 
 impl Known<'_> {
@@ -169,8 +174,20 @@ impl Known<'_> {
             Verb::Pick(_) if options.name.is_none() => {
                 return Err("`pick` only names nodes; add `as`".to_owned());
             }
+            Verb::Audit(false) => return Err("`audit = false` does nothing; remove the step".to_owned()),
+            Verb::Audit(true) if self.has_fault => {
+                return Err("an audit needs a cluster without faults; add `heal` before it".to_owned());
+            }
+            Verb::Await(_) if options.count == Some(0) => return Err("`count` must be at least 1".to_owned()),
             Verb::Arm(_) => self.is_armed = true,
+            Verb::Isolate(_) | Verb::Kill(_) | Verb::Pause(_) | Verb::Stop(_) | Verb::PowerFailure(_) => {
+                self.has_fault = true
+            }
+            Verb::Heal(_) | Verb::Restart(_) => self.has_fault = false,
             _ => {}
+        }
+        if options.at.is_some() && options.at == options.not_at {
+            return Err("`at` and `not_at` leave no node; remove one".to_owned());
         }
         if let Some(Err(error)) = options.pattern.as_deref().map(regex_lite::Regex::new) {
             return Err(format!("`pattern` is not a regular expression: {error}"));

@@ -36,6 +36,28 @@ fn limit_that_a_control_also_reaches_is_no_finding() {
 }
 
 #[test]
+fn limit_on_keys_that_only_the_audits_exceed_is_no_finding() {
+    let dir = folder();
+    let mine = dir.path().join("mine");
+    exits(dir.path(), &format!("init http {}", mine.display()), 0);
+    let (path, place) = (
+        mine.join("notes.py"),
+        "            if self.command == \"GET\" and now is None:\n",
+    );
+    let quota = r#"            if self.command != "GET" and now is None and notes.execute("SELECT count(*) FROM notes").fetchone()[0] >= 20:
+                return self.answer(507, error="too many notes")
+"#;
+    let source = std::fs::read_to_string(&path).unwrap();
+    assert!(source.contains(place));
+    std::fs::write(&path, source.replace(place, &format!("{quota}{place}"))).unwrap();
+    let flags = "--rate 100 --nodes 1 --time-limit 12 --recovery 300ms..3s --seed 4";
+    let line = format!("run --system {}/system.toml {flags}", mine.display());
+    let (exit, out, errors) = said(&workloads(dir.path()).args(line.split(' ')).output().unwrap());
+    // Whether the run reaches the limit depends on its timing.
+    assert!(matches!(exit, Some(0 | 2)), "{out}{errors}");
+}
+
+#[test]
 fn stall_that_needs_a_fault_is_a_finding_although_it_looks_like_a_quota() {
     let out = restarted("stuck", 1);
     assert!(out.contains("No recovery of set"), "{out}");
@@ -103,6 +125,12 @@ fn node_that_a_signal_suspends_is_no_stall() {
 #[test]
 fn store_whose_writes_stop_without_a_fault_does_not_pass() {
     let line = format!("run --system {JOURNAL}:tired --nemesis none --time-limit 6s --seed 1");
+    assert!(exits(folder().path(), &line, 2).contains("no write succeeded from"));
+}
+
+#[test]
+fn writes_that_stop_just_before_the_end_do_not_pass() {
+    let line = format!("run --system {JOURNAL}:tired --nemesis none --weights get:1,set:9 --ops 85 --seed 1");
     assert!(exits(folder().path(), &line, 2).contains("no write succeeded from"));
 }
 

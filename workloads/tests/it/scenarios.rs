@@ -55,9 +55,10 @@ fn example_of_the_tutorial_takes_its_steps_in_order_with_the_nodes_that_it_names
 #[test]
 fn event_that_never_comes_makes_the_run_unknown_and_is_named() {
     let dir = folder();
-    let steps = r#"{ kill = "all" }, { await = "write", within = "1s" }"#;
+    let steps = r#"{ isolate = "all" }, { await = "500ms" }, { heal = "all" }, { kill = "all" }, { await = "write", within = "1s" }"#;
     let run = with(dir.path(), SYSTEM, &scenario(steps));
     let out = expect(dir.path(), &format!("{run} --scenario mine"), 2);
+    assert!(out.contains("partition n1/n2/n3"), "{out}");
     assert!(
         out.contains(r#"ended in round 1 at { await = "write", within = "1s" }"#),
         "{out}"
@@ -77,6 +78,8 @@ fn mistakes_are_refused_with_their_line_before_any_node_starts() {
         (r#"{ await = "log", pattern = "(" }"#, "not a regular expression"),
         (r#"{ await = "point" }"#, "no point is armed"),
         (r#"{ fault = "nonsense" }"#, "unknown fault"),
+        (r#"{ audit = true }"#, "add `heal`"),
+        (r#"{ await = "write", within = 5 }"#, "`within`"),
         (r#"{ pause = "old" }"#, "[scope]"),
     ] {
         let dir = folder();

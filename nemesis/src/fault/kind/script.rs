@@ -222,7 +222,12 @@ impl Verb {
         Some(match self {
             Self::Isolate(_) => FaultKind::Partition {
                 shape: match target {
+                    Target::Named(nodes) if others.is_empty() => {
+                        Shape::Groups(nodes.into_iter().map(|it| vec![it]).collect())
+                    }
                     Target::Named(nodes) => Shape::Groups(vec![nodes, others.to_vec()]),
+                    Target::Minority => Shape::Minority,
+                    Target::Majority | Target::All => Shape::Majority,
                     Target::Leader => Shape::Leader,
                     _ => Shape::One(None),
                 },
@@ -370,6 +375,15 @@ impl<'de> Visitor<'de> for StepVisitor {
                 "{} takes no `{name}`; remove it",
                 Step::from(verb)
             )));
+        }
+        for (name, value) in &options {
+            let hint = if name == "within" {
+                ". Write a time such as \"5s\""
+            } else {
+                ""
+            };
+            Options::deserialize(serde_json::json!({ name: value }))
+                .map_err(|error| D::Error::custom(format!("`{name}`: {error}{hint}")))?;
         }
         let options = Options::deserialize(Value::Object(options)).map_err(D::Error::custom)?;
         if verb == Verb::Await(Condition::Log) && options.pattern.is_none() {

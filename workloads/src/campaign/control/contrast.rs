@@ -1,5 +1,6 @@
 //! Repeats a run without the faults or the addresses that may have caused its failure.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use checker::history::History;
 
 use super::Controls;
 use crate::analysis::Conduct;
+use crate::analysis::operations::mutates;
 use crate::campaign::Ran;
 use crate::cluster::is_link_fault;
 use crate::finding::{Blamed, Contrast};
@@ -19,6 +21,8 @@ const MORE_REQUESTS: f64 = 1.25;
 /// It ends after this multiple of the original's load at the latest, since requests to a dead node fail faster than a
 /// slow store serves them.
 const MORE_TIME: u32 = 3;
+/// The operations on each key in a control that must reach more keys. Nearly every key then gets a write.
+const BRIEF_KEY: u32 = 12;
 
 pub(super) fn run(controls: &Controls<'_>, blamed: Blamed) -> Result<Contrast> {
     let (ran, failures) = match blamed {
@@ -44,12 +48,41 @@ fn without_faults(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<String>>)>
     let history = history_of(controls.folder)?;
     let load = Duration::from_millis(Conduct::of(&history).load_end_ns / 1_000_000 + 1);
     let recipe = controls.recipe(false)?.without_faults(load * MORE_TIME);
-    let ran = controls.run(&recipe, "without-faults", |settings| {
-        settings.ops = Some((history.operations().len() as f64 * MORE_REQUESTS) as u64);
-        (settings.is_stall_control, settings.open_ended, settings.extend_to) = (true, false, None);
-    })?;
-    let history = ran.folder.as_deref().and_then(|it| history_of(it).ok());
-    Ok((ran, history.as_ref().and_then(lasting_errors)))
+    let control = |name: &str, operations: u64, per_key: Option<u32>| -> Result<_> {
+        let ran = controls.run(&recipe, name, |settings| {
+            settings.ops = Some(operations);
+            settings.operations_per_key = per_key.unwrap_or(settings.operations_per_key);
+            (settings.is_stall_control, settings.open_ended, settings.extend_to) = (true, false, None);
+        })?;
+        let history = ran.folder.as_deref().and_then(|it| history_of(it).ok());
+        Ok((
+            ran,
+            history.as_ref().and_then(lasting_errors),
+            history.as_ref().map_or(0, written_keys),
+        ))
+    };
+    let more = |count: usize| (count as f64 * MORE_REQUESTS).ceil() as u64;
+    let (ran, failures, keys) = control("without-faults", more(history.operations().len()), None)?;
+    // Faults and audits make the load move on to new keys, so the original may have reached a limit on their number.
+    let needed = written_keys(&history);
+    if failures.as_ref().is_some_and(Vec::is_empty)
+        && keys < needed
+        && controls.config.workload.built_in().is_some()
+    {
+        nemesis::say!(
+            "  that run wrote {keys} keys and the original {needed}, so it is repeated with more keys"
+        );
+        let operations = (more(needed) + controls.config.keys as u64) * u64::from(BRIEF_KEY);
+        let (ran, failures, _) = control("more-keys", operations, Some(BRIEF_KEY))?;
+        return Ok((ran, failures));
+    }
+    Ok((ran, failures))
+}
+
+/// How many keys the clients have tried to change.
+fn written_keys(history: &History) -> usize {
+    let writes = history.operations().filter(|it| mutates(*it));
+    HashSet::<_>::from_iter(writes.filter_map(|it| it.key())).len()
 }
 
 /// Returns the control, and the signatures of its new bugs. Only link faults need the other addresses.

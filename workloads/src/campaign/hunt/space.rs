@@ -323,7 +323,7 @@ fn main_run(system: &System, flags: &Flags, except: &[String]) -> Result<Setting
     let mut refusal = None;
     let usual = system.defaults.load.workload.as_deref();
     if let Some(name) = usual.filter(|name| !except.iter().any(|it| it == name)) {
-        return run_of(system, flags, name);
+        return run_of(system, flags, name).or_else(|_| configure(system, flags));
     }
     for name in MAIN
         .into_iter()
