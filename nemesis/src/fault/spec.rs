@@ -112,7 +112,7 @@ impl FaultKind {
         match &mut kind {
             Self::Partition { shape, .. } | Self::Flap { shape, .. } => match shape {
                 Shape::One(Some(alone)) if alone.as_str() != OTHERS => {
-                    *alone = meant(alone).pop().unwrap_or(alone.clone())
+                    *alone = meant(alone).pop().unwrap_or(alone.clone());
                 }
                 Shape::Groups(groups) => groups.iter_mut().for_each(resolve),
                 _ => {}

@@ -73,7 +73,7 @@ impl Checked<'_> {
             }
             Some(Control::Failed { finding, .. }) => assessment.findings.push(*finding),
             Some(Control::Inconclusive { reason }) => {
-                assessment.add_doubts([DoubtKind::ControlMissing.because(reason)])
+                assessment.add_doubts([DoubtKind::ControlMissing.because(reason)]);
             }
             Some(Control::Skipped) => {}
             None => {

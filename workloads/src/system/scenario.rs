@@ -181,7 +181,7 @@ impl Known<'_> {
             Verb::Await(_) if options.count == Some(0) => return Err("`count` must be at least 1".to_owned()),
             Verb::Arm(_) => self.is_armed = true,
             Verb::Isolate(_) | Verb::Kill(_) | Verb::Pause(_) | Verb::Stop(_) | Verb::PowerFailure(_) => {
-                self.has_fault = true
+                self.has_fault = true;
             }
             Verb::Heal(_) | Verb::Restart(_) => self.has_fault = false,
             _ => {}

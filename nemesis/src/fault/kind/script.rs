@@ -2,6 +2,9 @@
 //!
 //! A step is a table with one verb, and the options that suit it: `{ await = "write", not_at = "old", as = "new" }`.
 
+// The parent module denies this so that each new kind of fault is classified. Steps have safe defaults.
+#![allow(clippy::wildcard_enum_match_arm)]
+
 use std::collections::BTreeMap;
 use std::fmt;
 

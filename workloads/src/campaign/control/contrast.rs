@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use checker::history::History;
+use checker::history::{History, Operation};
 
 use super::Controls;
 use crate::analysis::Conduct;
@@ -82,7 +82,7 @@ fn without_faults(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<String>>)>
 /// How many keys the clients have tried to change.
 fn written_keys(history: &History) -> usize {
     let writes = history.operations().filter(|it| mutates(*it));
-    HashSet::<_>::from_iter(writes.filter_map(|it| it.key())).len()
+    HashSet::<_>::from_iter(writes.filter_map(Operation::key)).len()
 }
 
 /// Returns the control, and the signatures of its new bugs. Only link faults need the other addresses.

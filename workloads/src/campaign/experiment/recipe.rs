@@ -341,7 +341,7 @@ fn keep_kinds(script: &mut Script, keep: impl Fn(&str) -> bool) {
         let is_kept = kept.next().unwrap_or(true);
         match step.verb.target().filter(|_| step.options.name.is_some()) {
             Some(target) if !is_kept && step.options.began.is_none() => {
-                step.verb = Verb::Pick(target.clone())
+                step.verb = Verb::Pick(target.clone());
             }
             _ => return is_kept,
         }

@@ -371,7 +371,7 @@ impl Driver<'_> {
             self.heal(storm).await;
             match others.next() {
                 Some(other) if is_guess && !has_stalled && !self.is_cut_short(&storm.stage) => {
-                    subject = other
+                    subject = other;
                 }
                 _ => return situation,
             }

@@ -423,7 +423,7 @@ impl Driver<'_> {
                     self.pacing.cluster.clients,
                     config.concurrency,
                     config.system.sends_on(),
-                ))
+                ));
             }
             (Load::Reads, None) => {}
         }

@@ -418,7 +418,7 @@ impl<'a> Driver<'a> {
                 (_, Some(hold)) => self.hold(&turn, &hold, ready).await,
                 _ => {
                     self.storm(&turn, storm_config::parts(&turn.fault).unwrap_or_default())
-                        .await
+                        .await;
                 }
             }
             if self.is_calm() {

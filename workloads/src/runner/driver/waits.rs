@@ -135,7 +135,7 @@ impl Driver<'_> {
                 .storm
                 .lock()
                 .iter_mut()
-                .for_each(|it| it.electing = nodes.to_vec())
+                .for_each(|it| it.electing = nodes.to_vec());
         };
         set_electing(if condition == Condition::Progress {
             &places
