@@ -271,11 +271,11 @@ fn every_workload_and_scenario_has_a_turn_before_any_is_repeated() {
         );
         assert_eq!(turns(&first, Scenario("absence")).len(), 1);
         let is_varied = |it: &Entry| it.experiment.load.contains_key("param");
-        let is_classic = |it: &Entry| it.scenarios().any(|it| it.row().is_classic(&hunt.space));
-        let after_classics =
-            (first.iter().rposition(|it| is_classic(it) && !is_varied(it))).expect("a classic");
-        let (before, after) = first.split_at(after_classics + 1);
-        assert!(!before.iter().any(is_varied));
+        let is_scenario = |it: &Entry| it.experiment.scenario.row().list == Some(List::Scenarios);
+        let varied = first.iter().position(|it| is_scenario(it) && is_varied(it));
+        let (before, after) = first.split_at(varied.expect("a varied scenario"));
+        let items = Search::new(&hunt.space, &hunt.args, before, Duration::MAX).items();
+        assert!(items.iter().all(|it| !it.is_owed()));
         assert!(after.iter().filter(|it| is_varied(it)).count() > after.len() / 2);
     }
 }
