@@ -5,19 +5,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use crate::fault::function::Function;
 use crate::fault::node::NodeId;
-use crate::fault::{FileCall, HoldPoint};
+use crate::fault::{CallStep, FileCall, HoldPoint, Side};
+
+/// The longest that a node waits for a fault at a selected call.
+const LONGEST_STOP: Duration = Duration::from_secs(5);
+
+/// Decides whether a node stops at a step of an fsync, rename, truncation or deletion, so that a fault can hit it
+/// there. It sees each step once, while the disk is locked.
+pub type Selector = Box<dyn FnMut(&NodeId, CallStep<'_>) -> bool + Send>;
+
+struct Selection(Mutex<Selector>);
+
+impl std::fmt::Debug for Selection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a selector")
+    }
+}
 
 /// Catches one file call, connection or thread, which then waits until the latch is released.
 #[derive(Debug)]
 pub struct Latch {
     /// What to catch. For a connection, `to` has already been resolved to `Target::Named`.
     pub(crate) point: HoldPoint,
+    /// Replaces `point`. The disk's other calls, except writes, wait together with a selected one.
+    selection: Option<Selection>,
     /// Whether the release resets a connection, instead of delivering its bytes.
     pub(crate) resets: bool,
     pub(crate) caught: OnceLock<Caught>,
@@ -60,6 +77,7 @@ impl Latch {
     pub(crate) fn new(point: HoldPoint, resets: bool, functions: BTreeSet<String>) -> Arc<Self> {
         Arc::new(Self {
             point,
+            selection: None,
             resets,
             caught: OnceLock::new(),
             is_released: AtomicBool::new(false),
@@ -67,6 +85,42 @@ impl Latch {
             functions,
             entered: Mutex::default(),
         })
+    }
+
+    pub(crate) fn selecting(selector: Selector) -> Arc<Self> {
+        let mut latch = Self::new(HoldPoint::EachCall, false, BTreeSet::new());
+        Arc::get_mut(&mut latch).expect("it is new").selection = Some(Selection(Mutex::new(selector)));
+        latch
+    }
+
+    pub(crate) fn has_selector(&self) -> bool {
+        self.selection.is_some()
+    }
+
+    /// Whether it catches this step of a file call of `node`. Also counts a completed call.
+    pub(crate) fn catch_call(&self, node: &NodeId, step: CallStep<'_>) -> bool {
+        let is_wanted = match (&self.selection, step.paths.first()) {
+            (Some(Selection(selector)), _) => {
+                let mut selects = selector.lock();
+                return self.caught.get().is_none() && selects(node, step) && self.catch(node, None, step);
+            }
+            (None, Some(path)) => {
+                if step.side == Side::After {
+                    *self.calls.lock().entry((step.call, path.clone())).or_default() += 1;
+                }
+                matches!(&self.point, HoldPoint::Call { side, call, files }
+                    if (*side, *call) == (step.side, step.call) && files.matches(path))
+            }
+            (None, None) => false,
+        };
+        is_wanted && self.catch(node, None, step)
+    }
+
+    /// Until when the disk of `node` stands still, if it does so at a selected call.
+    pub(crate) fn stops_until(&self, node: &NodeId) -> Option<Instant> {
+        let caught = self.caught.get().filter(|it| it.node == *node)?;
+        let end = caught.since + LONGEST_STOP;
+        (self.has_selector() && !self.is_released() && end > Instant::now()).then_some(end)
     }
 
     /// Records that a file call or a connection of `node` is caught, unless the latch has already caught something or

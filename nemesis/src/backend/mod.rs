@@ -20,7 +20,7 @@ use crate::fault::function::Function;
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
-use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
+use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile};
 
 pub use overload::take_overload;
 
@@ -160,20 +160,6 @@ pub trait Backend: Send {
         self.set_disk(node, &[faults, &[crate::fault::effect::HELD_FSYNC]].concat())
     }
 
-    /// Sets a trap for the fsync or rename that `trigger` waits for. When the node makes that call, `on_call` runs.
-    ///
-    /// # Errors
-    /// If the backend has no simulated disk.
-    fn trap_disk_call(
-        &mut self,
-        node: &NodeId,
-        trigger: &Trigger,
-        on_call: OnDiskCall,
-    ) -> Result<DiskTrap, BackendError> {
-        let _ = (trigger, on_call);
-        Err(BackendError::unsupported(self.name(), Ability::Disk, node))
-    }
-
     /// Lets `latch` catch a file call, a connection or a thread of `node`. Release the latch before dropping the
     /// returned guard: the drop wakes the disk or the switch, so that it notices the release.
     fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<latch::Latch>) -> Result<DiskTrap, BackendError> {
@@ -248,10 +234,6 @@ pub trait Backend: Send {
         BTreeMap::new()
     }
 }
-
-/// Receives a description of a trapped disk call, and returns whether the call is to wait until its [`DiskTrap`] is
-/// dropped. It runs with the disk locked, so it must not block.
-pub type OnDiskCall = Box<dyn FnOnce(String) -> bool + Send>;
 
 /// A trap on a node's disk. Dropping it removes the trap and releases any call that it caught.
 #[must_use]

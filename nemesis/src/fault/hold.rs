@@ -1,6 +1,7 @@
 //! The parts of a [hold](super::FaultKind::Hold): where a node waits ([`HoldPoint`]), the situation that makes it reach
 //! that point ([`During`]), and what happens while it waits ([`Meanwhile`]).
 
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,37 @@ pub enum Side {
     /// The disk has performed the call.
     #[display("after")]
     After,
+}
+
+/// The moment just before or just after the disk performs a call.
+#[derive(Clone, Copy, Debug)]
+pub struct CallStep<'a> {
+    /// The kind of call.
+    pub call: FileCall,
+    /// Whether this step is before or after the disk performs the call.
+    pub side: Side,
+    /// Its file, or the old and the new name of a rename.
+    pub paths: &'a [PathBuf],
+}
+
+impl std::fmt::Display for CallStep<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (verb, past) = match self.call {
+            FileCall::Fsync => ("sync", "synced"),
+            FileCall::Rename => ("rename", "renamed"),
+            FileCall::Truncate => ("truncate", "truncated"),
+            FileCall::Delete => ("delete", "deleted"),
+            FileCall::Write => ("write to", "wrote to"),
+        };
+        let names = match self.paths {
+            [] => "an unlinked file".to_owned(),
+            paths => Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(" to "),
+        };
+        match self.side {
+            Side::Before => write!(f, "was about to {verb} {names}"),
+            Side::After => write!(f, "{past} {names}"),
+        }
+    }
 }
 
 /// Where a hold stops a node. A plan has it as text, such as `before rename snap/*.db` or `connection to n2`.

@@ -21,7 +21,7 @@ mod trigger;
 pub use ability::Ability;
 pub use client::ClientFault;
 pub use function::{Function, functions_named};
-pub use hold::{During, FileCall, HoldPoint, Meanwhile, Side};
+pub use hold::{CallStep, During, FileCall, HoldPoint, Meanwhile, Side};
 pub use kind::{FaultKind, script};
 pub use loss::{Loss, LostFile};
 pub use pattern::FilePattern;

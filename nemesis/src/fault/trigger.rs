@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::hold::Side;
+use super::hold::{CallStep, FileCall, Side};
 use super::kind::FaultKind;
 use super::node::NodeId;
 use super::pattern::FilePattern;
@@ -109,6 +109,19 @@ impl Event {
             Event::Rename { .. } => "rename",
             Event::Exchange { .. } => "exchange",
         }
+    }
+
+    /// Whether it is this step of a file call.
+    pub fn is_call(&self, step: CallStep<'_>) -> bool {
+        let is_kind = matches!(
+            (self, step.call),
+            (Event::Fsync { .. }, FileCall::Fsync) | (Event::Rename { .. }, FileCall::Rename)
+        );
+        self.disk_call().is_some_and(|(side, files)| {
+            is_kind
+                && side == step.side
+                && files.is_none_or(|it| step.paths.iter().any(|path| it.matches(path)))
+        })
     }
 
     /// The side and the files, if it is a call to the disk.

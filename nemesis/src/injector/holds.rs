@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::{Active, Nemesis, NemesisError, millis};
-use crate::backend::latch::{Caught, Latch};
+use crate::backend::latch::{Caught, Latch, Selector};
 use crate::backend::{DiskTrap, Unsupported};
 use crate::fault::effect::Effect;
 use crate::fault::function::{Function, functions_named};
@@ -66,6 +66,18 @@ impl ArmedHold {
         nemesis.choices += 1;
         let latch = Latch::new(HoldPoint::EachFunction, false, names.iter().cloned().collect());
         Self::watch(nemesis, nodes, latch)
+    }
+
+    /// Stops one of `nodes` at the first file call that `selector` accepts, for a few seconds at most.
+    ///
+    /// # Errors
+    /// If a node has no simulated disk.
+    pub fn at_selected_call(
+        nemesis: &mut Nemesis,
+        nodes: Vec<NodeId>,
+        selector: Selector,
+    ) -> Result<Self, NemesisError> {
+        Self::watch(nemesis, nodes, Latch::selecting(selector))
     }
 
     fn watch(nemesis: &mut Nemesis, nodes: Vec<NodeId>, latch: Arc<Latch>) -> Result<Self, NemesisError> {

@@ -32,14 +32,14 @@ use rand::rngs::ChaCha8Rng;
 use crate::backend::admin::AdminClient;
 use crate::backend::lab::replies::Replies;
 use crate::backend::proxy::Proxy;
-use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
+use crate::backend::{Backend, BackendError, Unsupported};
 use crate::fault::effect::Effect;
 use crate::fault::grudge::ShapeError;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
 use crate::fault::record::{FaultId, InForce, Record, Status};
-use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, Trigger};
+use crate::fault::{Ability, ClockFault, DiskFault, FaultKind};
 use crate::injector::journal::{Entry, Instances, Journal, JournalError};
 
 /// The state of a process that the nemesis killed.
@@ -328,19 +328,6 @@ impl Nemesis {
     /// The nodes of the cluster.
     pub fn nodes(&self) -> &[NodeId] {
         self.backend.nodes()
-    }
-
-    /// See [`Backend::trap_disk_call`]. A trap is not a fault, and is not journalled.
-    ///
-    /// # Errors
-    /// If the node has no simulated disk.
-    pub fn trap_disk_call(
-        &mut self,
-        node: &NodeId,
-        trigger: &Trigger,
-        on_call: OnDiskCall,
-    ) -> Result<DiskTrap, NemesisError> {
-        Ok(self.backend.trap_disk_call(node, trigger, on_call)?)
     }
 
     /// The active faults that have not been withdrawn.

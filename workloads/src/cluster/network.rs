@@ -4,6 +4,7 @@ use anyhow::{Context, Result, bail};
 use nemesis::backend::lab::{
     self, LabHandle, Net, Routing, enter_without_namespaces, why_unavailable, works_on_loopback,
 };
+use nemesis::fault::script::{Point, Step, Verb};
 use nemesis::fault::{ClientFault, Event, Meanwhile, StormPart};
 use nemesis::{Ability, FaultKind, FaultSpec};
 
@@ -137,7 +138,10 @@ pub(super) fn needs_namespaces(fault: &FaultSpec) -> bool {
     let works = match &fault.kind {
         FaultKind::Links { link, .. } => works_on_loopback(link.needs(), Some(link)),
         FaultKind::Script(script) => {
+            let arms_unseen =
+                |step: &Step| matches!(&step.verb, Verb::Arm(Point::Event(it)) if is_unseen(&it.event));
             !script.holds_calls()
+                && !script.steps.iter().any(arms_unseen)
                 && !script
                     .faults()
                     .into_iter()

@@ -52,13 +52,17 @@ fn obstacle(
         Verb::Await(Condition::Snapshot | Condition::Log) if !config.is_in_lab() => {
             "logs can be followed only in the lab"
         }
+        Verb::Arm(Point::Event(trigger)) => {
+            let fault = FaultSpec::from(FaultKind::Pause { target: Target::One });
+            return triggers::unsupported(config, &fault.when((**trigger).clone()));
+        }
         Verb::Arm(point) => {
             let point = match point {
                 Point::Exact(HoldPoint::Nothing | HoldPoint::EachCall | HoldPoint::EachFunction) => {
                     return Some("name one file call, connection or function".to_owned());
                 }
                 Point::Exact(point) => point.clone(),
-                Point::Save => HoldPoint::EachCall,
+                _ => HoldPoint::EachCall,
             };
             let hold = FaultKind::hold(Target::All, point, Vec::new()).into();
             return cluster

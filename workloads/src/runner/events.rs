@@ -1,15 +1,16 @@
 //! Watches a cluster for the event that a trigger waits for.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use nemesis::backend::DiskTrap;
 use nemesis::backend::lab::{ExchangeTrap, Replies};
+use nemesis::backend::latch::Selector;
 use nemesis::fault::effect::Effect;
 use nemesis::fault::{Event, Trigger};
-use nemesis::{FaultKind, FaultPlan, Nemesis, NodeId, Target};
+use nemesis::{ArmedHold, FaultKind, FaultPlan, Nemesis, NodeId, Target};
 use parking_lot::Mutex;
 use regex_lite::Regex;
 use tokio::sync::{Notify, broadcast};
@@ -94,7 +95,7 @@ pub(super) struct Fired {
 pub(super) struct Watcher {
     tally: Arc<Tally>,
     tasks: JoinSet<()>,
-    traps: Vec<DiskTrap>,
+    latch: Option<ArmedHold>,
     exchanges: Vec<Arc<ExchangeTrap>>,
 }
 
@@ -104,7 +105,7 @@ impl Watcher {
     }
 
     pub(super) fn remove_traps(&mut self) {
-        self.traps.clear();
+        self.latch = None;
         self.exchanges.clear();
     }
 }
@@ -251,7 +252,7 @@ impl Events {
         let mut watcher = Watcher {
             tally: tally.clone(),
             tasks: JoinSet::new(),
-            traps: Vec::new(),
+            latch: None,
             exchanges: Vec::new(),
         };
         match &trigger.event {
@@ -273,7 +274,9 @@ impl Events {
                 watcher.exchanges =
                     self.trap_exchanges(&nodes, &servers, (command.as_ref(), trigger.nth), &tally)?;
             }
-            _ if is_disk_call => watcher.traps = self.set_traps(nodes, trigger.clone(), tally).await?,
+            _ if is_disk_call => {
+                watcher.latch = Some(self.stop_at_call(nodes, trigger.clone(), tally).await?)
+            }
             event => bail!("the runner cannot observe the event {}", event.name()),
         }
         Ok(watcher)
@@ -306,22 +309,22 @@ impl Events {
         Ok(ports(clients).into_iter().map(trap).collect())
     }
 
-    async fn set_traps(
+    async fn stop_at_call(
         &self,
         nodes: Vec<NodeId>,
         trigger: Trigger,
         tally: Arc<Tally>,
-    ) -> Result<Vec<DiskTrap>> {
-        let nemesis = self.nemesis.clone();
-        let set = move || {
-            let mut nemesis = nemesis.lock();
-            let trap = |node: &NodeId| {
-                let (tally, id) = (tally.clone(), node.clone());
-                nemesis.trap_disk_call(node, &trigger, Box::new(move |what| tally.occurred(&id, &what)))
-            };
-            nodes.iter().map(trap).collect::<Result<Vec<_>, _>>()
-        };
-        Ok(spawn_blocking(set).await??)
+    ) -> Result<ArmedHold> {
+        let (nemesis, mut counts) = (self.nemesis.clone(), BTreeMap::<NodeId, u32>::new());
+        let selector: Selector = Box::new(move |node, step| {
+            let count = counts.entry(node.clone()).or_default();
+            *count += u32::from(trigger.event.is_call(step));
+            *count == trigger.nth && tally.occurred(node, &step.to_string())
+        });
+        Ok(
+            spawn_blocking(move || ArmedHold::at_selected_call(&mut nemesis.lock(), nodes, selector))
+                .await??,
+        )
     }
 
     /// Reads logs on a separate thread, since a node may log a lot. The thread exits when the tally is dropped.

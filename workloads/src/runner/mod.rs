@@ -54,7 +54,6 @@ mod steering;
 mod storm;
 mod takeover;
 mod timer;
-mod waiting;
 mod workers;
 
 pub(crate) use points::{UNTRIED_FILE, Untried, mark_as_tried};

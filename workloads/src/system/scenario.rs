@@ -1,10 +1,11 @@
 //! `[scenario.NAME]`: steps that a user has written, and the built-in scenarios.
 
+use nemesis::fault::Event;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, anyhow};
 use nemesis::backend::lab::MAX_NODES;
-use nemesis::fault::script::{Condition, Fault, Script, Step, Verb};
+use nemesis::fault::script::{Condition, Fault, Point, Script, Step, Verb};
 use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 use serde::Deserialize;
@@ -155,9 +156,19 @@ impl Known<'_> {
             named.borrow_mut().push(name.to_string());
             vec![name.clone()]
         };
-        for target in [verb.target(), options.at.as_ref(), options.not_at.as_ref()]
-            .into_iter()
-            .flatten()
+        let trigger = match verb {
+            Verb::Arm(Point::Event(trigger)) => Some(trigger),
+            _ => None,
+        };
+        let watched = trigger.map(|it| &it.node);
+        for target in [
+            verb.target(),
+            options.at.as_ref(),
+            options.not_at.as_ref(),
+            watched,
+        ]
+        .into_iter()
+        .flatten()
         {
             let _ = FaultKind::Pause {
                 target: target.clone(),
@@ -179,6 +190,9 @@ impl Known<'_> {
                 return Err("an audit needs a cluster without faults; add `heal` before it".to_owned());
             }
             Verb::Await(_) if options.count == Some(0) => return Err("`count` must be at least 1".to_owned()),
+            Verb::Arm(Point::Event(it)) if it.within.is_some() || !it.delay.0.is_zero() => {
+                return Err("an armed event takes no `within` or `delay`; use steps with `await`".to_owned());
+            }
             Verb::Arm(_) => self.is_armed = true,
             Verb::Isolate(_) | Verb::Kill(_) | Verb::Pause(_) | Verb::Stop(_) | Verb::PowerFailure(_) => {
                 self.has_fault = true;
@@ -189,7 +203,11 @@ impl Known<'_> {
         if options.at.is_some() && options.at == options.not_at {
             return Err("`at` and `not_at` leave no node; remove one".to_owned());
         }
-        if let Some(Err(error)) = options.pattern.as_deref().map(regex_lite::Regex::new) {
+        let pattern = match trigger.map(|it| &it.event) {
+            Some(Event::Log { pattern }) => Some(pattern.as_str()),
+            _ => options.pattern.as_deref(),
+        };
+        if let Some(Err(error)) = pattern.map(regex_lite::Regex::new) {
             return Err(format!("`pattern` is not a regular expression: {error}"));
         }
         if let Some(name) = options.name.as_ref().map(NodeId::as_str) {

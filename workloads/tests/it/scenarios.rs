@@ -53,6 +53,29 @@ fn example_of_the_tutorial_takes_its_steps_in_order_with_the_nodes_that_it_names
 }
 
 #[test]
+fn armed_event_stops_a_node_until_its_kill() {
+    let dir = folder();
+    let steps = r#"{ pick = "one", as = "slow" },
+        { arm = { event = "fsync", side = "after", nth = 3, node = "slow" } },
+        { await = "point", as = "caught" },
+        { kill = "caught" }, { release = "all" }, { await = "write" }"#;
+    let run = with(dir.path(), SYSTEM, &scenario(steps));
+    expect(dir.path(), &format!("{run} --scenario mine"), 0);
+    let history = read(dir.path(), "history.jsonl");
+    let events = Vec::from_iter(
+        history
+            .lines()
+            .map(|it| serde_json::from_str::<Value>(it).unwrap()["value"].clone()),
+    );
+    let picked = &events.iter().find(|it| it["event"] == "step").unwrap()["nodes"][0];
+    let calls = events
+        .iter()
+        .find_map(|it| it["last_calls"].get(picked.as_str().unwrap()));
+    let calls = calls.expect("the picked node is killed").to_string();
+    assert!(calls.contains("sync"), "{calls}");
+}
+
+#[test]
 fn event_that_never_comes_makes_the_run_unknown_and_is_named() {
     let dir = folder();
     let steps = r#"{ isolate = "all" }, { await = "500ms" }, { heal = "all" }, { kill = "all" }, { await = "write", within = "1s" }"#;
@@ -77,6 +100,15 @@ fn mistakes_are_refused_with_their_line_before_any_node_starts() {
         (r#"{ heal = "old", count = 3 }"#, "takes no `count`"),
         (r#"{ await = "log", pattern = "(" }"#, "not a regular expression"),
         (r#"{ await = "point" }"#, "no point is armed"),
+        (r#"{ arm = { event = "fsnyc" } }"#, "unknown event"),
+        (
+            r#"{ arm = { event = "rejoin", node = "odl" } }"#,
+            "did you mean `old`",
+        ),
+        (
+            r#"{ arm = { event = "rejoin", delay = "1s" } }"#,
+            "no `within` or `delay`",
+        ),
         (r#"{ fault = "nonsense" }"#, "unknown fault"),
         (r#"{ audit = true }"#, "add `heal`"),
         (r#"{ await = "write", within = 5 }"#, "`within`"),

@@ -13,13 +13,13 @@ use crate::backend::lab::{Lab, Network, tracer};
 use crate::backend::latch::Latch;
 use crate::backend::linux::damage;
 use crate::backend::linux::rules::Rules;
-use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
+use crate::backend::{Backend, BackendError, DiskTrap, Unsupported};
 use crate::fault::function::Function;
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::target::Target;
-use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, HoldPoint, LostFile, Trigger};
+use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, HoldPoint, LostFile};
 
 /// How long a torn power failure waits for the node to start an fsync that the failure can interrupt.
 const BUSY: Duration = Duration::from_millis(100);
@@ -280,19 +280,6 @@ impl Backend for LabBackend {
 
     fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
         self.change_disk(node, faults, true)
-    }
-
-    fn trap_disk_call(
-        &mut self,
-        node: &NodeId,
-        trigger: &Trigger,
-        on_call: OnDiskCall,
-    ) -> Result<DiskTrap, BackendError> {
-        let trap = self
-            .lab
-            .machine(node)?
-            .with_disk(|disk| disk.set_trap(trigger, on_call));
-        trap.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))
     }
 
     fn traced_functions(&self) -> Result<Vec<(Function, bool)>, String> {

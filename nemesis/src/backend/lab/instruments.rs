@@ -8,8 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use super::disk::Disk;
-use super::{CallKind, Catcher, Lab, Network, OnPacket, Replies};
-use crate::backend::DiskTrap;
+use super::{CallKind, Lab, Network, OnPacket, Replies};
 use crate::disk::OnFileEvent;
 use crate::fault::node::NodeId;
 
@@ -57,14 +56,6 @@ impl Lab {
         if let Network::Switch { switch, .. } = &self.inner.network {
             switch.board().holds_cut_packets.store(holds, Ordering::Relaxed);
         }
-    }
-
-    /// Shows a node's fsyncs, renames, truncations and deletions to `catches`. A call for which it returns true waits until
-    /// the trap is dropped. Returns `None` if the node has no simulated disk.
-    pub fn trap_calls(&self, node: &NodeId, catches: Catcher) -> Option<DiskTrap> {
-        self.machine(node)
-            .ok()?
-            .with_disk(|disk| disk.catch_calls(catches))
     }
 
     /// Runs `hook` before each call takes effect on a disk, except for the write-back of memory maps. That disk serves

@@ -67,8 +67,6 @@ pub use backend::LabBackend;
 pub use clock::can_be_fooled;
 pub use disk::CallKind;
 pub use disk::caller::calling_thread;
-pub use disk::gate::Catcher;
-pub use disk::step::CallStep;
 pub use enter::plain::enter_without_namespaces;
 pub use enter::{EnterError, LabHandle, enter};
 pub use error_hook::{ErrorHook, PendingCall};

@@ -19,6 +19,7 @@ use crate::fault::grudge::{Direction, Shape};
 use crate::fault::hold::HoldPoint;
 use crate::fault::node::NodeId;
 use crate::fault::target::Target;
+use crate::fault::trigger::Trigger;
 
 /// A scenario, or the steps that a storm has taken.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -111,6 +112,8 @@ pub enum Condition {
     Log,
     /// A node waits at an armed point.
     Point,
+    /// The action that runs in the background has ended.
+    Action,
     /// This much time passes.
     #[serde(untagged)]
     Time(Span),
@@ -125,6 +128,12 @@ pub enum Point {
     /// One file call, connection or function.
     #[serde(untagged)]
     Exact(HoldPoint),
+    /// The event of a trigger. Only a file call or a reply waits there.
+    #[serde(untagged)]
+    Event(Box<Trigger>),
+    /// The point of this hold, or else the first of these functions that a thread enters. A plan has no such step.
+    #[serde(untagged, skip_deserializing)]
+    Of(Box<FaultKind>, Vec<String>),
 }
 
 /// What the clients send.
@@ -191,8 +200,9 @@ impl Verb {
             Self::Await(Condition::Log) => &["as", "at", "not_at", "pattern", "within"],
             Self::Await(Condition::Point) => &["as", "within"],
             Self::Await(Condition::Ready) => &["within"],
-            Self::Await(Condition::Time(_)) => &[],
+            Self::Await(Condition::Time(_) | Condition::Action) => &[],
             Self::Await(_) => &["as", "at", "not_at", "within"],
+            Self::Arm(Point::Event(_)) => &["as"],
             Self::Fault(Fault::Named(_)) | Self::Arm(_) => &["as", "at"],
             Self::Heal(_)
             | Self::Release(_)
@@ -292,12 +302,29 @@ impl Script {
 }
 
 impl Step {
+    /// This step, with a name for its fault, point and nodes.
+    #[must_use]
+    pub fn named(mut self, name: NodeId) -> Self {
+        self.options.name = Some(name);
+        self
+    }
+
+    /// This step, which fails after waiting this long.
+    #[must_use]
+    pub fn within(mut self, limit: std::time::Duration) -> Self {
+        self.options.within = Some(Span::from_millis(limit.as_millis() as u64));
+        self
+    }
+
     /// Whether it arms a file call.
     pub fn holds_call(&self) -> bool {
-        matches!(
-            self.verb,
-            Verb::Arm(Point::Save | Point::Exact(HoldPoint::Call { .. }))
-        )
+        match &self.verb {
+            Verb::Arm(Point::Event(trigger)) => trigger.event.disk_call().is_some(),
+            verb => matches!(
+                verb,
+                Verb::Arm(Point::Save | Point::Exact(HoldPoint::Call { .. }))
+            ),
+        }
     }
 }
 
@@ -357,9 +384,12 @@ impl<'de> Visitor<'de> for StepVisitor {
         let parsed = verbs.iter().map(|(name, value)| {
             Verb::deserialize(serde_json::json!({ name: value })).map_err(|error| match name.as_str() {
                 "await" => format!(
-                    "cannot await {value}: use write, read, leader, progress, ready, snapshot, log, point, or a time such as \"2s\""
+                    "cannot await {value}: use write, read, leader, progress, ready, snapshot, log, point, action, or a time such as \"2s\""
                 ),
-                "arm" => "`arm` takes \"save\", or the `point` of a hold".to_owned(),
+                "arm" => match Trigger::deserialize(value) {
+                    Err(error) if value.is_object() => format!("`arm`: {error}"),
+                    _ => "`arm` takes \"save\", the `point` of a hold, or the table of a trigger".to_owned(),
+                },
                 _ => error.to_string(),
             })
         });

@@ -1,4 +1,4 @@
-//! Executes holds. Each try creates a situation (such as an election), blocks a node when it reaches a given point (a
+//! Turns holds into steps. Each try creates a situation (such as an election), blocks a node when it reaches a given point (a
 //! file call, connection or function), and lets an event such as a kill happen meanwhile. It then releases the node,
 //! and has the clients read the node's state. A sweep is a hold that tries one point after another. The executed plan
 //! gets one step for each try.
@@ -7,14 +7,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::backend::latch::Caught;
-use nemesis::fault::script::Load;
+use nemesis::fault::script::{Condition, Load, Point, Verb};
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
-use nemesis::{ArmedHold, FaultId, FaultKind, FaultSpec, Target};
+use nemesis::{ArmedHold, FaultKind, Target};
 use tokio::task::spawn_blocking;
 
 use super::Driver;
+use super::interpreter::{ALL, Stage};
 use super::situation::{Situation, WRITES};
-use super::storm::Storm;
+use super::storm::{Storm, wait};
 use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
 use crate::runner::UNTRIED_FILE;
@@ -40,15 +41,10 @@ enum HoldResult {
 
 impl Driver<'_> {
     /// Runs the hold of `turn` to its end. No other fault starts or ends meanwhile.
-    pub(super) async fn hold<F: Future<Output = bool>>(
-        &mut self,
-        turn: &Turn,
-        step: &Hold,
-        ready: &impl Fn() -> F,
-    ) {
+    pub(super) async fn hold(&mut self, turn: &Turn, step: &Hold) {
         let mut storm = self.begin_storm(turn, &[StormPart::Partition]).await;
         if step.uses(StormPart::Partition) {
-            self.set_storm(true);
+            self.set_storm(&mut storm, true).await;
             self.learn_failover(&mut storm).await;
         }
         let (mut functions, problem) = match self.prepare_functions(&storm, step).await {
@@ -64,7 +60,7 @@ impl Driver<'_> {
                 None => (step.clone(), Vec::new()),
             };
             let (since, is_control) = (self.now(), step.point == HoldPoint::Nothing);
-            let (outcome, executed) = self.try_hold(&mut storm, hold, &due, ready).await;
+            let (outcome, executed) = self.try_hold(&mut storm, hold, &due).await;
             if let Some(functions) = functions.as_mut().filter(|_| outcome != HoldResult::NoSituation) {
                 functions.record(&executed);
             }
@@ -93,7 +89,7 @@ impl Driver<'_> {
                 break;
             }
         }
-        self.set_storm(false);
+        self.set_storm(&mut storm, false).await;
         let why = problem.unwrap_or_else(|| match self.executed.len() == steps {
             true => "the load ended first; increase --time-limit".to_owned(),
             false => format!("no node reached that point during {}", step.during),
@@ -119,7 +115,11 @@ impl Driver<'_> {
 
     /// Checks that the functions of `step` can be held, and returns the reason as an error if not. Returns the state of
     /// a new sweep if `step` is to hold each function in turn, and `None` for any other hold.
-    async fn prepare_functions(&self, storm: &Storm, step: &Hold) -> Result<Option<FunctionSweep>, String> {
+    async fn prepare_functions(
+        &mut self,
+        storm: &Storm,
+        step: &Hold,
+    ) -> Result<Option<FunctionSweep>, String> {
         if !step.is_of_function() {
             return Ok(None);
         }
@@ -133,10 +133,14 @@ impl Driver<'_> {
         }
         let mut of_load = BTreeSet::new();
         if step.during != During::Load {
-            let survey = FaultKind::hold(Target::All, HoldPoint::EachFunction, Vec::new()).into();
-            let survey = self.arm(&survey, &[]).await;
+            let (survey, mut stage) = (
+                FaultKind::hold(Target::All, HoldPoint::EachFunction, Vec::new()),
+                Stage::seeded(self.number),
+            );
+            self.attempt_step(&mut stage, Verb::Arm(Point::Of(survey.into(), Vec::new())))
+                .await;
             self.await_more_writes(storm, WRITES).await;
-            of_load.extend(survey.iter().flat_map(|it| it.functions()()));
+            of_load.extend(stage.latch().iter().flat_map(|it| it.functions()()));
         }
         let names = all.into_iter().map(|(function, _)| function.name);
         Ok(Some(FunctionSweep::new(step, names, &of_load)))
@@ -154,15 +158,9 @@ impl Driver<'_> {
 
     /// Tries one hold. Returns the outcome, and the hold as it was executed, whose point is `HoldPoint::Nothing` if no
     /// node was held. In a sweep of functions, `due` lists the functions to wait at, and the first one entered is held.
-    async fn try_hold<F: Future<Output = bool>>(
-        &mut self,
-        storm: &mut Storm,
-        mut hold: Hold,
-        due: &[String],
-        ready: &impl Fn() -> F,
-    ) -> (HoldResult, Hold) {
+    async fn try_hold(&mut self, storm: &mut Storm, mut hold: Hold, due: &[String]) -> (HoldResult, Hold) {
         (self.number, storm.misses) = (self.number + 1, 0);
-        self.set_storm(true);
+        self.set_storm(storm, true).await;
         let (node, watched) = self.choose_nodes(storm, &mut hold).await;
         let fault = Hold {
             target: watched,
@@ -170,18 +168,21 @@ impl Driver<'_> {
         }
         .fault();
         let mut situation = self.prepare(storm, &hold, &hold.during, node).await;
-        let mut armed = None;
+        let (arm, mut point) = (
+            Verb::Arm(Point::Of(fault.kind.into(), due.to_vec())),
+            Stage::seeded(self.number),
+        );
         if hold.during != During::Election {
-            armed = self.arm(&fault, due).await;
+            self.attempt_step(&mut point, arm.clone()).await;
         }
         self.begin(storm, &mut situation).await;
         if hold.during == During::Election {
             // The followers first finish the work that the old leader has sent them.
             self.sleep_until(self.now() + LAST_MESSAGES).await;
-            armed = self.arm(&fault, due).await;
+            self.attempt_step(&mut point, arm.clone()).await;
         }
-        let calls = armed.as_ref().map(ArmedHold::calls);
-        let caught = || armed.as_ref().and_then(ArmedHold::caught);
+        let calls = point.latch().map(ArmedHold::calls);
+        let caught = || point.latch().and_then(ArmedHold::caught);
         self.await_situation(storm, &situation, || caught().is_some())
             .await;
         // A hold without a `meanwhile` event waits until the end of its step for a node to reach its point.
@@ -190,8 +191,7 @@ impl Driver<'_> {
         self.await_condition(&storm.stage, more, || caught().is_some())
             .await;
 
-        let nodes = &self.pacing.cluster.nodes;
-        let held = caught().and_then(|caught| nodes.iter().position(|it| *it == caught.node));
+        let held = caught().map(|caught| self.place_of(&caught.node));
         let outcome = match held {
             Some(_) => HoldResult::Held,
             None if self.has_happened(storm, &situation) || hold.during == During::Load => {
@@ -221,14 +221,16 @@ impl Driver<'_> {
                 .missed_writes
                 .saturating_add(self.missed_writes.max(WRITES) * 2);
         }
-        let id = match armed.filter(|_| held.is_some()) {
-            Some(armed) => self.report_hold(armed, &fault).await,
-            None => None,
-        };
+        let is_waiting = held.is_some()
+            && self
+                .attempt_step(&mut point, wait(Condition::Point, Duration::ZERO))
+                .await;
+        // Dropping a point disarms it.
+        let point = is_waiting.then_some(point);
         let is_about_one_node = matches!(hold.during, During::Snapshot | During::Restart);
         let node = held.filter(|_| !is_about_one_node).unwrap_or(node);
         if held.is_some() || hold.point == HoldPoint::Nothing {
-            self.meanwhile(storm, &hold, &situation, node, id).await;
+            self.meanwhile(storm, &hold, &situation, node, point).await;
         } else {
             (hold.point, hold.meanwhile) = (HoldPoint::Nothing, vec![Meanwhile::Load]);
             // If the situation was just the load, nothing has disturbed the node, so skip the faults that would expose
@@ -237,7 +239,7 @@ impl Driver<'_> {
         }
         self.finish_situation(storm, situation, held.is_some()).await;
         if outcome != HoldResult::NoSituation {
-            self.expose(storm, &hold, node, ready).await;
+            self.expose(storm, &hold, node).await;
         }
         (outcome, hold)
     }
@@ -290,17 +292,18 @@ impl Driver<'_> {
         }
     }
 
-    /// Makes the hold's `meanwhile` event happen while `node` is held, and then releases the node by undoing the fault
-    /// `id`. `first` is the situation in which the node was caught.
+    /// Makes the hold's `meanwhile` event happen while `node` is held, and then releases the `point` at which it
+    /// waits. `first` is the situation in which the node was caught.
     async fn meanwhile(
         &mut self,
         storm: &mut Storm,
         hold: &Hold,
         first: &Situation,
         node: usize,
-        id: Option<FaultId>,
+        point: Option<Stage>,
     ) {
-        let (target, mut crash, mut second) = (self.target_of([node]), None, None);
+        let (target, mut crash, mut second) = (self.target_of([node]), Stage::seeded(self.number), None);
+        let is_held = point.is_some();
         let during = match hold.meanwhile.first() {
             _ if self.is_cut_short(&storm.stage) => None,
             Some(Meanwhile::LeaderChange) => Some(During::Election),
@@ -315,15 +318,13 @@ impl Driver<'_> {
                     .await;
                 None
             }
-            Some(Meanwhile::Load) => id.map(|_| During::Load),
+            Some(Meanwhile::Load) => is_held.then_some(During::Load),
             Some(Meanwhile::Kill) => {
-                crash = self.inject_now(FaultKind::Kill { target }).await;
+                self.attempt_step(&mut crash, Verb::Kill(target)).await;
                 None
             }
             Some(Meanwhile::PowerFailure) => {
-                crash = self
-                    .inject_now(FaultKind::PowerFailure { target, torn: false })
-                    .await;
+                self.attempt_step(&mut crash, Verb::PowerFailure(target)).await;
                 None
             }
             Some(_) => None,
@@ -341,12 +342,12 @@ impl Driver<'_> {
             self.sleep_until(self.now() + SETTLE).await;
             second = Some(situation);
         }
-        if let Some(id) = id {
-            self.undo(id).await;
+        if let Some(mut point) = point {
+            self.attempt_step(&mut point, Verb::Release(ALL.to_owned())).await;
         }
-        self.bring_back(crash).await;
+        self.heal_all(&mut crash).await;
         if let Some(second) = second {
-            self.finish_situation(storm, second, id.is_some()).await;
+            self.finish_situation(storm, second, is_held).await;
         }
     }
 
@@ -381,16 +382,13 @@ impl Driver<'_> {
     /// Makes any damage to a node that was held visible to the clients. Runs a recovery audit first, because a restart
     /// would hide a stuck thread. Then has the clients read through the node. If the hold allows kills and the node has
     /// not already crashed, restarts it and reads again, to test what is in its files.
-    async fn expose<F: Future<Output = bool>>(
-        &mut self,
-        storm: &mut Storm,
-        hold: &Hold,
-        node: usize,
-        ready: &impl Fn() -> F,
-    ) {
-        let healed = self.now();
-        self.set_storm(false);
-        if !self.await_ready(ready).await || !self.await_writes(healed).await {
+    async fn expose(&mut self, storm: &mut Storm, hold: &Hold, node: usize) {
+        let (healed, ready) = (
+            self.now(),
+            wait(Condition::Ready, self.run.config.system.ready_within()),
+        );
+        self.set_storm(storm, false).await;
+        if !self.take(storm, ready.clone()).await || !self.await_writes(healed).await {
             return;
         }
         self.audit().await;
@@ -398,7 +396,7 @@ impl Driver<'_> {
         let has_crashed = matches!(hold.meanwhile[..], [Meanwhile::Kill | Meanwhile::PowerFailure]);
         if hold.with.contains(&StormPart::Kill) && !has_crashed && !self.is_cut_short(&storm.stage) {
             self.restart(self.target_of([node])).await;
-            self.await_ready(ready).await;
+            self.take(storm, ready).await;
             self.read_through(storm, hold, node).await;
         }
     }
@@ -408,13 +406,13 @@ impl Driver<'_> {
     /// every node.
     async fn read_through(&mut self, storm: &mut Storm, hold: &Hold, node: usize) {
         if hold.with.contains(&StormPart::Partition) && !self.is_cut_short(&storm.stage) {
-            self.set_storm(true);
+            self.set_storm(storm, true).await;
             let round = storm.rounds.around(node, self.latest_leader(storm));
             self.play(storm, &round).await;
             let round = storm.rounds.succession(node);
             self.play(storm, &round).await;
             self.heal(storm).await;
-            self.set_storm(false);
+            self.set_storm(storm, false).await;
         }
         if self.run.config.check_gap.is_some() && self.await_writes(self.now()).await {
             self.await_check().await;
@@ -422,64 +420,11 @@ impl Driver<'_> {
     }
 
     /// Whether the load follows the leaders, and partitions hold their packets, as in a storm.
-    fn set_storm(&self, is_on: bool) {
-        self.set_load(Load::Usual);
-        self.set_load(if is_on { Load::Leaders } else { Load::Usual });
-        self.hold_packets(is_on);
-    }
-
-    /// Waits until all nodes are ready. Returns false if they are not, or if the load ends first.
-    async fn await_ready<F: Future<Output = bool>>(&self, ready: &impl Fn() -> F) -> bool {
-        tokio::select! {
-            is_ready = ready() => is_ready,
-            () = self.sleep_until(Duration::MAX) => false,
+    async fn set_storm(&mut self, storm: &mut Storm, is_on: bool) {
+        self.take(storm, Verb::Load(Load::Usual)).await;
+        if is_on {
+            self.take(storm, Verb::Load(Load::Leaders)).await;
         }
-    }
-
-    /// Starts watching for a node to reach the point of the hold `fault`, or to enter any of `functions` if some are
-    /// given. Returns `None` if the cluster cannot set up the hold.
-    pub(super) async fn arm(&self, fault: &FaultSpec, functions: &[String]) -> Option<ArmedHold> {
-        let (hold, nemesis, number) = (Hold::of(fault)?, self.run.nemesis.clone(), self.number);
-        let (is_optional, functions) = (hold.point == HoldPoint::Nothing, functions.to_vec());
-        let arm = move || {
-            let mut nemesis = nemesis.lock();
-            nemesis.set_turn(number);
-            if !functions.is_empty() {
-                return ArmedHold::any_function(&mut nemesis, &hold.target, &functions);
-            }
-            ArmedHold::new(
-                &mut nemesis,
-                &hold.target,
-                &hold.point,
-                hold.meanwhile == [Meanwhile::Reset],
-            )
-        };
-        let armed = spawn_blocking(arm).await.expect("the nemesis does not panic");
-        if let (Err(error), false) = (&armed, is_optional) {
-            self.refuse(fault, error.to_string());
-        }
-        armed.ok()
-    }
-
-    /// If `hold` has caught a node, records it as an active fault and returns the fault's ID, which the caller must
-    /// undo. Otherwise disarms the hold and returns `None`.
-    pub(super) async fn report_hold(&self, hold: ArmedHold, fault: &FaultSpec) -> Option<FaultId> {
-        let (caught, mut reported) = (hold.caught()?, Hold::of(fault)?);
-        reported.target = Target::Named(vec![caught.node.clone()]);
-        if let Some(function) = &caught.function {
-            let name = function.name.clone();
-            reported.point = HoldPoint::Function { name };
-        }
-        // Omit the partitions and kills that accompany the hold, because each gets its own entry in the history.
-        reported.with.clear();
-        let fault = reported.fault();
-        self.run.steering.auditor().disturb();
-        let nemesis = self.run.nemesis.clone();
-        let reported = spawn_blocking(move || hold.report(&mut nemesis.lock(), &fault)).await;
-        let reported = reported.expect("the nemesis does not panic");
-        reported
-            .inspect_err(|error| tracing::warn!(%error, "cannot record a hold"))
-            .ok()
-            .map(|it| it.id)
+        self.take(storm, Verb::HoldPackets(is_on)).await;
     }
 }

@@ -1,66 +1,53 @@
-//! Injects and undoes faults when [`Pacing`] says so, and records them.
+//! Runs the faults of a run, and records them.
 //!
-//! A fault with a trigger waits for its event. Unless a plan is given, the driver provokes events that need a fault.
+//! The `interpreter` takes steps. A scenario is a list of them, and these modules produce them: `turns`, `triggers` and
+//! `actions` from a schedule or a plan, `storm` from its rounds, and `hold` from a point and its `situation`.
 
 mod actions;
 mod background;
+mod calm;
 mod hold;
 mod interpreter;
 mod recovery;
 mod situation;
-mod stage;
 mod storm;
-mod waits;
+mod triggers;
+mod turns;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use nemesis::fault::grudge::ShapeError;
 use nemesis::fault::script::Script;
-use nemesis::fault::{Event, Trigger};
 use nemesis::plan::FaultStep;
-use nemesis::{Applied, FaultKind, FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
+use nemesis::{FaultId, FaultKind, FaultPlan, FaultSpec, Nemesis, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::background::Background;
+use self::interpreter::Stage;
+use self::triggers::Waiting;
+use super::checks;
 use super::events::Events;
 use super::faults::Watch;
 use super::named::NamedFaults;
 use super::observer::Observer;
-use super::pacing::{Action, Ended, JUST_NOW, Pacing, SETTLE, whole_millis};
+use super::pacing::{Pacing, whole_millis};
 use super::points::Points;
 use super::progress::Live;
 use super::rereads::Returned;
 use super::steering::Steering;
-use super::takeover::Before;
-use super::waiting::Waiting;
-use super::{absent, checks};
 use crate::analysis::rule::Backlog;
-use crate::analysis::{Measurements, Note};
+use crate::analysis::{Isolation, Measurements, Note};
 use crate::cluster::Cluster;
-use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
-use crate::config::{Settings, promises_recovery, storm as storm_config};
+use crate::config::{Settings, promises_recovery};
 use crate::judge::may_be_known;
 use crate::record::recorder::Recorder;
-use crate::simulation::guest;
 
 /// The driver's polling interval.
 const TICK: Duration = Duration::from_millis(20);
-/// The retry interval for a fault that needs a leader while there is none.
-const RETRY: Duration = Duration::from_millis(100);
-/// A fault that needs a leader waits for one for the fault's own duration plus this much.
-const LEADERLESS: Duration = Duration::from_secs(3);
-/// Writes that the system should acknowledge between two faults, so that each fault has new data to lose.
-const FRESH_WRITES: u64 = 10;
-/// Minimum downtime of a node to provoke a log line: long enough that it needs a snapshot to catch up.
-const LONG_ABSENCE: Duration = Duration::from_secs(3);
-/// The shortest delay of a plan's fault that is reported.
-const LATE: Duration = Duration::from_millis(250);
-
 /// The parts of the run that the driver uses.
 pub(super) struct Context<'a> {
     pub(super) config: &'a Settings,
@@ -84,6 +71,8 @@ pub(super) struct Context<'a> {
 pub(super) struct Driver<'a> {
     run: Context<'a>,
     pub(super) pacing: Pacing<'a>,
+    /// The stage of each turn whose fault is active.
+    stages: BTreeMap<FaultId, Stage>,
     waiting: Vec<Waiting>,
     named: NamedFaults<'a>,
     actions: Vec<actions::Running>,
@@ -131,6 +120,7 @@ impl<'a> Driver<'a> {
                 .map(Background::new),
             run,
             pacing,
+            stages: BTreeMap::new(),
             waiting: Vec::new(),
             named,
             actions: Vec::new(),
@@ -146,112 +136,6 @@ impl<'a> Driver<'a> {
             missed_writes: situation::WRITES,
             check: checks::Request::default(),
         }
-    }
-
-    /// Applies and undoes faults until the load ends, and stops a load that has no time limit. Faults still active then
-    /// are left to the final heal. `ready` waits until all nodes are ready.
-    pub(super) async fn carry_out<F: Future<Output = bool>>(&mut self, ready: impl Fn() -> F) {
-        if self.run.config.is_stall_control {
-            self.pretend_fault().await;
-        }
-        while !self.stopped() {
-            self.measure_before_plan().await;
-            let now = self.observe();
-            if let Some(place) = self.actions.iter().position(actions::Running::is_finished) {
-                self.finish_action(place).await;
-                if self.is_calm() {
-                    self.recover(ready()).await;
-                }
-                continue;
-            }
-            if let Some(until) = guest::branched() {
-                self.end_branch(until).await;
-                break;
-            }
-            if let Some(place) = self.due_trigger(now) {
-                self.resolve_trigger(place, &ready).await;
-                continue;
-            }
-            match self.pacing.next(now, !self.waiting.is_empty()) {
-                Action::CutPower(place, why) => self.cut_power(place, &why).await,
-                Action::End(place) => {
-                    self.run
-                        .steering
-                        .set_quiet(self.run.config.quiet_period.is_some());
-                    self.end(place).await;
-                    self.run
-                        .steering
-                        .set_quiet(self.run.config.quiet_period.is_some() && self.is_calm());
-                    if self.is_calm() {
-                        self.recover(ready()).await;
-                    }
-                }
-                Action::Recover if !self.is_calm() => {
-                    // The recovery follows when the action ends.
-                    self.pacing.recovery.is_owed = false;
-                }
-                Action::Start | Action::StartWhenServing if self.awaits_action() => self.tick(now).await,
-                Action::Recover => self.recover(ready()).await,
-                Action::Wait => self.tick(now).await,
-                Action::StartWhenServing => {
-                    if self.await_writes(now.saturating_sub(JUST_NOW)).await {
-                        self.start_next(&ready).await;
-                    }
-                }
-                Action::Start => {
-                    if self.start_next(&ready).await {
-                        continue;
-                    }
-                    if self.is_calm() && self.waiting.is_empty() {
-                        break;
-                    }
-                    self.tick(now).await;
-                }
-            }
-        }
-        // A trapped disk call must not block the last operations.
-        self.waiting.iter_mut().for_each(Waiting::release);
-        while !self.actions.is_empty() {
-            self.finish_action(0).await;
-        }
-        // If the load can be extended, the driver stops it here. An explicit time limit is enforced by the generator.
-        if self.run.config.longest_load() > self.run.config.time_limit {
-            self.sleep_until(self.run.config.time_limit).await;
-            self.await_last_recovery().await;
-            self.run.stop.send_replace(true);
-        }
-    }
-
-    /// Extends the load of an experiment, or of a plan with `--extend-to`, until the system acknowledges a write. Nodes
-    /// may be ready long before that, and the final reads would not notice a system that stays read-only.
-    async fn await_last_recovery(&mut self) {
-        self.observe();
-        let config = self.run.config;
-        if let Some(healed) = self.pacing.recovery.since
-            && (self.run.is_experiment
-                || config.plan.is_some() && config.extend_to.is_some() && !self.needs_repair())
-            && self.is_recovery_promised()
-            && self.await_writes(healed).await
-        {
-            self.sleep_until(self.now() + JUST_NOW).await;
-            self.await_fresh_writes().await;
-        }
-    }
-
-    /// After the branch of a simulated run: lets the active faults end as usual, starts no other, and stops the load.
-    async fn end_branch(&mut self, until: Duration) {
-        self.waiting.drain(..).for_each(|mut waiting| waiting.release());
-        while !self.stopped()
-            && let now = self.observe()
-            && now < until
-        {
-            match self.pacing.next(now, false) {
-                Action::CutPower(place, why) => self.cut_power(place, &why).await,
-                Action::End(place) => self.end(place).await,
-                _ => self.sleep_until(now + TICK).await,
-            }
-        }
-        self.run.stop.send_replace(true);
     }
 
     /// The nodes whose fault has ended, through which the load rereads its recent keys.
@@ -381,386 +265,10 @@ impl<'a> Driver<'a> {
         now
     }
 
-    /// Starts the next fault that is required or fits in the remaining time. Returns false if there is none.
-    async fn start_next<F: Future<Output = bool>>(&mut self, ready: &impl Fn() -> F) -> bool {
-        let is_held = self.pacing.is_paced() && self.is_calm() && self.pacing.has_turn(self.now());
-        if is_held && !self.await_calm().await {
-            return false;
-        }
-        if !self.pacing.is_paced() && self.is_calm() && self.waiting.is_empty() && !self.await_step().await {
-            return false;
-        }
-        let now = self.now();
-        let Some(turn) = self.pacing.take_turn(now) else {
-            return false;
-        };
-        self.announce_extension(now + turn.lasting);
-        let turn = match turn.fault.trigger.clone() {
-            Some(trigger) => self.await_trigger(turn, trigger).await,
-            None => Some(turn),
-        };
-        if let Some(turn) = turn {
-            self.start(turn, ready).await;
-        }
-        // If the provoking fault was refused, there is nothing to wait for, and the trigger's timeout starts now.
-        self.resume_countdowns();
-        true
-    }
-
-    /// Injects a fault that has no trigger.
-    async fn start<F: Future<Output = bool>>(&mut self, mut turn: Turn, ready: &impl Fn() -> F) {
-        if actions::runs_in_background(&turn.fault) {
-            return self.start_action(turn).await;
-        }
-        if storm_config::is_composite(&turn.fault) {
-            match (&turn.fault.kind, Hold::of(&turn.fault)) {
-                (FaultKind::Script(script), _) => self.run_script(&turn, script).await,
-                (_, Some(hold)) => self.hold(&turn, &hold, ready).await,
-                _ => {
-                    self.storm(&turn, storm_config::parts(&turn.fault).unwrap_or_default())
-                        .await;
-                }
-            }
-            if self.is_calm() {
-                self.recover(ready()).await;
-            }
-            return;
-        }
-        let now = self.now();
-        let suspect = (self.waiting.is_empty())
-            .then(|| self.pacing.next_suspect(&turn.fault, now))
-            .flatten();
-        // A given plan keeps its targets: a later step may repair the node, or depend on its absence.
-        let mut absent = self.run.cluster.absent();
-        absent.retain(|_| self.pacing.is_paced());
-        let fault = suspect.as_ref().unwrap_or(&turn.fault);
-        let fault = &match absent::avoid(fault, &self.pacing.cluster.nodes, &absent, self.number) {
-            Ok(fault) => fault,
-            Err(why) => {
-                self.refuse(&turn.fault, why);
-                return self.pacing.started(&turn, now);
-            }
-        };
-        let deadline = now + turn.lasting + LEADERLESS;
-        let Some(applied) = self.apply(fault, self.number, deadline).await else {
-            self.number += u64::from(!self.pacing.is_paced());
-            self.pacing.started(&turn, now);
-            return;
-        };
-        self.number += 1;
-        self.named.applied(&mut turn, &applied.0, applied.1.at);
-        self.pacing.started(&turn, applied.1.at);
-        self.report_delay("injecting", fault, now);
-        let step = self.add_step(applied.1.at, fault, turn.lasting);
-        if !self.activate(turn, step, applied, suspect.is_some()) && self.is_calm() {
-            self.recover(ready()).await;
-        }
-    }
-
     /// Appends a step to the executed plan, and returns its index.
     fn add_step(&mut self, at: Duration, fault: &FaultSpec, lasting: Duration) -> usize {
         (self.executed).push(FaultStep::new(whole_millis(at), fault.clone(), lasting));
         self.executed.len() - 1
-    }
-
-    /// Starts to wait for a turn's event. Returns the turn that is to provoke it, if there is one.
-    async fn await_trigger(&mut self, turn: Turn, trigger: Trigger) -> Option<Turn> {
-        let (since, number) = (self.now(), self.number);
-        self.number += 1;
-        self.pacing.started(&turn, since);
-        let step = self.add_step(since, &turn.fault, turn.lasting);
-        let watcher = self.run.events.watch(&trigger, number).await;
-        let provocation = (trigger.provoked_by()).filter(|_| self.pacing.is_paced() && watcher.is_ok());
-        let least = if matches!(trigger.event, Event::Log { .. }) {
-            LONG_ABSENCE
-        } else {
-            Duration::ZERO
-        };
-        let provocation = provocation.map(|kind| Turn {
-            fault: kind.into(),
-            lasting: turn.lasting.max(least),
-            ..turn.clone()
-        });
-        // Wait at most for the time between the step's planned start and the time limit, even if it starts late.
-        let config = self.run.config;
-        let planned = (config.plan.as_ref()).and_then(|(_, plan)| plan.steps.get(number as usize));
-        let left = planned.map(|step| config.time_limit.saturating_sub(step.at.0));
-        let limits = trigger.within.map(|within| within.0).into_iter().chain(left);
-        let deadline = match watcher {
-            Ok(_) => since + limits.min().unwrap_or(config.time_limit),
-            Err(_) => since,
-        };
-        self.waiting.push(Waiting {
-            turn,
-            trigger,
-            step,
-            number,
-            since,
-            deadline: provocation.is_none().then_some(deadline),
-            provoked: provocation.is_some(),
-            watcher: watcher.map_err(|error| format!("{error:#}")),
-        });
-        provocation
-    }
-
-    /// Starts the timeouts of the triggers whose events were provoked, once no fault is active.
-    fn resume_countdowns(&mut self) {
-        let now = self.now();
-        if self.is_calm() {
-            (self.waiting.iter_mut()).for_each(|waiting| waiting.resume_countdown(now));
-        }
-    }
-
-    /// The index of a waiting step whose fault is due, or whose trigger has timed out.
-    fn due_trigger(&self, now: Duration) -> Option<usize> {
-        (self.waiting.iter()).position(|waiting| waiting.due().is_some_and(|due| due <= now))
-    }
-
-    /// Injects the fault of a trigger that has fired, or records that it never did.
-    async fn resolve_trigger<F: Future<Output = bool>>(&mut self, place: usize, ready: &impl Fn() -> F) {
-        let (mut waiting, now) = (self.waiting.remove(place), self.now());
-        let fired = waiting.fired().cloned();
-        self.outcomes
-            .push((waiting.step, waiting.recorded(fired.as_ref(), now)));
-        let Some(fired) = fired else {
-            self.refuse(&waiting.turn.fault, waiting.never_fired(now));
-            self.pacing.recovery.is_owed |= waiting.provoked;
-            return;
-        };
-        let fault = waiting
-            .turn
-            .fault
-            .caused_by(&fired.node, &self.pacing.cluster.nodes);
-        self.note_trap(&waiting);
-        if actions::runs_in_background(&fault) {
-            return self.start_triggered_action(waiting, fault, fired.detail).await;
-        }
-        self.explain(&waiting.turn.fault, &fired.detail);
-        let deadline = now + waiting.turn.lasting + LEADERLESS;
-        let applied = self.apply(&fault, waiting.number, deadline).await;
-        // Release a trapped disk call only after the fault is injected.
-        waiting.release();
-        let Some(applied) = applied else {
-            self.pacing.recovery.is_owed |= waiting.provoked;
-            return;
-        };
-        self.named.applied(&mut waiting.turn, &applied.0, applied.1.at);
-        self.pacing.fired(&waiting.turn, applied.1.at);
-        self.report_delay("injecting", &fault, now);
-        let turn = Turn {
-            fault,
-            ..waiting.turn
-        };
-        let is_active = self.activate(turn, waiting.step, applied, false);
-        self.pacing.abandon_takeovers();
-        if !is_active && self.is_calm() {
-            self.recover(ready()).await;
-        }
-    }
-
-    /// Cuts the power, and only then releases the held fsyncs.
-    async fn cut_power(&mut self, place: usize, why: &str) {
-        let (hold, outages) = self.pacing.outages(place);
-        for outage in outages {
-            self.explain(&hold, why);
-            let Some(applied) = self.apply(&outage.0.fault, self.number, self.now()).await else {
-                break;
-            };
-            self.pacing.activate_outage(outage, applied, self.now());
-        }
-        self.pacing.abandon_takeovers();
-        self.end(place).await;
-    }
-
-    /// Tracks the applied fault of a step. Returns whether it must be undone before the load ends.
-    fn activate(&mut self, turn: Turn, step: usize, applied: (Applied, Before), searching: bool) -> bool {
-        if applied.0.over {
-            self.run.events.ended(&applied.0.effect);
-        }
-        let is_active = self.pacing.activate(turn, step, applied, searching, self.now());
-        if !is_active {
-            self.executed[step].lasting = Span::default();
-        }
-        is_active
-    }
-
-    /// Undoes an active fault.
-    async fn end(&mut self, place: usize) {
-        let now = self.now();
-        let ended = self.pacing.end(place, now);
-        self.record_end(&ended);
-        self.undo(ended.id).await;
-        self.run.events.ended(&ended.effect);
-        if let Some(step) = ended.step {
-            self.report_delay("undoing", &self.executed[step].fault, now);
-        }
-    }
-
-    async fn undo(&self, id: nemesis::FaultId) {
-        let nemesis = self.run.nemesis.clone();
-        let undone = tokio::task::spawn_blocking(move || nemesis.lock().undo(id)).await;
-        if let Err(error) = undone.expect("the nemesis does not panic") {
-            tracing::warn!(%error, "cannot undo a fault; the final heal will try again");
-        }
-    }
-
-    /// Records the first fault of a plan that fell due while the driver was busy with `fault`, from `since` until now.
-    fn report_delay(&self, doing: &str, fault: &FaultSpec, since: Duration) {
-        let Some((due, edge, other)) = self.pacing.timetable().min_by_key(|(due, ..)| *due) else {
-            return;
-        };
-        let delay = self.now().saturating_sub(due.max(since));
-        if delay >= LATE {
-            let why = format!("{doing} `{fault}` delayed the {edge} of `{other}` by at least {delay:.1?}");
-            self.say(&why);
-            Note::Delayed { why }.record(&self.run.recorder, "delayed");
-        }
-    }
-
-    fn record_end(&mut self, ended: &Ended) {
-        if let Some(step) = ended.step {
-            self.executed[step].lasting = Span(ended.lasted);
-        }
-        if let Some(isolation) = ended.isolation {
-            Note::Isolation(isolation).record(&self.run.recorder, "isolation");
-        }
-        if let Some(failover) = ended.slow_failover {
-            self.say(&format!("the other nodes took over after {failover:.1?}"));
-        }
-    }
-
-    /// Waits until all nodes are ready and, unless a plan is replayed, until the system has served for a while. A trigger
-    /// that needs the driver interrupts the wait.
-    async fn recover(&mut self, ready: impl Future<Output = bool>) {
-        let healed = self.observe();
-        self.pacing.recovery.since = Some(healed);
-        let mut first_write = None;
-        let interruption = async {
-            while !self.stopped()
-                && self.due_trigger(self.now()).is_none()
-                && !self.pacing.is_trigger_next(self.now())
-                && !self.pacing.is_straggling(healed, self.now())
-            {
-                if first_write.is_none() && !self.run.observer.writers(healed).is_empty() {
-                    first_write = Some(self.now());
-                }
-                self.tick(self.now()).await;
-            }
-        };
-        let is_ready = tokio::select! {
-            is_ready = ready => Some(is_ready),
-            () = interruption => None,
-        };
-        // A wait that timed out is not a recovery. If it counted as one, a stuck node would raise its own limit.
-        if let (Some(false), Some(at)) = (is_ready, first_write) {
-            self.pacing.observe(at);
-        }
-        self.pacing.recovery.is_owed = is_ready.is_none() && !self.pacing.is_straggling(healed, self.now());
-        if let Some(is_ready) = is_ready {
-            self.pacing.recovery.has_timed_out = !is_ready;
-            self.resume_countdowns();
-        }
-        self.ready_since = (is_ready == Some(true)).then(|| self.now());
-        if is_ready == Some(true) {
-            Note::Ready {}.record(&self.run.recorder, "ready");
-        }
-        self.keep_quiet(healed).await;
-        if !self.waiting.is_empty() {
-            return;
-        }
-        if !self.pacing.is_paced() {
-            if let Some(is_ready) = is_ready {
-                self.resume_plan(is_ready).await;
-            }
-            if self.pacing.is_check_due(healed) && self.await_writes(healed).await {
-                self.await_check().await;
-                self.audit_and_resume().await;
-                self.await_background_work().await;
-            }
-        } else if self.await_writes(healed).await {
-            self.pacing.recovered(healed, self.now());
-            self.await_fresh_writes().await;
-        }
-    }
-
-    /// Restricts the load to reads until `--quiet-period` after the system can be expected to have recovered. `healed`
-    /// is when the last fault was undone.
-    async fn keep_quiet(&mut self, healed: Duration) {
-        if let Some(period) = self.run.config.quiet_period {
-            self.run.steering.set_quiet(true);
-            // The nodes may be ready before they have a leader.
-            let election = self
-                .pacing
-                .recovery
-                .slowest_failover
-                .unwrap_or(self.pacing.cluster.startup);
-            self.sleep_until(self.now().max(healed + election) + period).await;
-            self.run.steering.set_quiet(false);
-        }
-    }
-
-    /// Asks the load to read its keys through every node (`--check-gap`). Waits for those reads, and then for new
-    /// writes.
-    async fn await_check(&mut self) {
-        self.check.is_due.store(true, Ordering::Relaxed);
-        let end = self.now() + checks::LIMIT;
-        while self.check.is_due.load(Ordering::Relaxed) && self.observe() < end && !self.stopped() {
-            self.sleep_until(self.now() + TICK).await;
-        }
-        self.await_fresh_writes().await;
-    }
-
-    /// Called when the wait for the nodes is over, in a run with a given plan and a load that can be extended. If the
-    /// plan is behind, waits for new writes. If the nodes are still not ready after the time limit, stops the load.
-    async fn resume_plan(&mut self, is_ready: bool) {
-        let (now, config) = (self.now(), self.run.config);
-        if !config.open_ended {
-            return;
-        }
-        if is_ready && self.pacing.is_behind_plan(now) {
-            self.announce_extension(now);
-            self.await_fresh_writes().await;
-        } else if !is_ready && now > config.time_limit {
-            self.say("the nodes are not ready and the plan's time is over; stopping the load");
-            self.run.stop.send_replace(true);
-        }
-    }
-
-    /// Waits a short time for some more acknowledged writes.
-    async fn await_fresh_writes(&mut self) {
-        let (enough, end) = (self.run.observer.served() + FRESH_WRITES, self.now() + SETTLE);
-        while self.run.observer.served() < enough && self.observe() < end && !self.stopped() {
-            self.sleep_until(self.now() + TICK).await;
-        }
-    }
-
-    /// Waits for the acknowledgement of a write that started at `since` or later. Returns false if the load ends first.
-    /// Stops a load without a time limit once the recovery deadline has passed.
-    ///
-    /// The load itself may be what keeps the system from recovering, so a long wait becomes an audit.
-    async fn await_writes(&mut self, since: Duration) -> bool {
-        let mut audit_at = Some(since + recovery::SILENCE);
-        while !self.stopped() {
-            let now = self.observe();
-            if self.run.observer.has_served(since) {
-                return true;
-            }
-            self.pacing.recovery.since.get_or_insert(since);
-            if audit_at.take_if(|at| now > *at).is_some() {
-                self.audit().await;
-                continue;
-            }
-            self.announce_extension(now);
-            if self.run.config.open_ended && self.pacing.recovery_deadline().is_some_and(|end| now > end) {
-                self.say(&format!(
-                    "no write was acknowledged for {:.0?}; stopping the load",
-                    now - since
-                ));
-                self.run.stop.send_replace(true);
-            }
-            self.sleep_until(now + TICK).await;
-        }
-        false
     }
 
     /// Announces, once, that the load is extended, if `until` is past its usual length.
@@ -772,58 +280,18 @@ impl<'a> Driver<'a> {
         }
     }
 
-    async fn apply(
-        &mut self,
-        fault: &FaultSpec,
-        number: u64,
-        deadline: Duration,
-    ) -> Option<(Applied, Before)> {
-        let applied = self
-            .attempt(fault, number, deadline, |nemesis, fault| {
-                nemesis.inject(fault, None)
-            })
-            .await?;
-        self.note_overlap(&applied.0);
-        Some(applied)
-    }
-
-    /// Starts a fault with `inject`. While there is no leader, one that needs a leader is tried again until `deadline`.
-    async fn attempt<T: Send + 'static>(
-        &self,
-        fault: &FaultSpec,
-        number: u64,
-        deadline: Duration,
-        inject: fn(&mut Nemesis, &FaultSpec) -> Result<T, NemesisError>,
-    ) -> Option<(T, Before)> {
-        loop {
-            if guest::branched().is_some() {
-                return None;
-            }
-            let before = Before::observe(&self.run.observer, self.now());
-            self.run.steering.auditor().disturb();
-            Note::Begin {}.record(&self.run.recorder, fault.kind.name());
-            let (nemesis, wanted) = (self.run.nemesis.clone(), fault.clone());
-            let apply = move || {
-                let mut nemesis = nemesis.lock();
-                nemesis.set_turn(number);
-                inject(&mut nemesis, &wanted)
-            };
-            let applied = tokio::task::spawn_blocking(apply).await;
-            let error = match applied.expect("the nemesis does not panic") {
-                Ok(applied) => return Some((applied, before)),
-                Err(error) => error,
-            };
-            let limit = deadline + self.pacing.recovery.slowest_failover.unwrap_or_default();
-            let no_leader = matches!(error, NemesisError::Shape(ShapeError::NoLeader));
-            if no_leader && self.now() < limit {
-                self.sleep_until(self.now() + RETRY).await;
-                if !self.stopped() {
-                    continue;
-                }
-            }
-            self.record_refusal(fault, error.to_string(), no_leader);
-            return None;
-        }
+    /// Records a fault that has `lasted` this long, and the `failover` that it has forced.
+    fn record_failover(&mut self, lasted: Duration, failover: Option<Duration>, aimed: bool) {
+        let recovery = &mut self.pacing.recovery;
+        recovery.slowest_failover = recovery.slowest_failover.max(failover);
+        let millis = |time: Duration| time.as_millis() as u64;
+        let isolation = Isolation {
+            aimed,
+            lasted_ms: millis(lasted),
+            failover_ms: failover.map(millis),
+            limit_ms: millis(self.pacing.schedule.limit),
+        };
+        Note::Isolation(isolation).record(&self.run.recorder, "isolation");
     }
 
     /// Records why the next fault is injected. `fault` is the one that waited for the event.

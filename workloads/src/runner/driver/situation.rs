@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use nemesis::fault::script::{Condition, Point, Verb};
 use nemesis::fault::{During, Event, StormPart, Trigger};
-use nemesis::{Applied, Direction, FaultKind, Shape, Target};
+use nemesis::{Direction, FaultKind, FaultSpec, NodeId, Shape, Target};
 
 use super::Driver;
-use super::actions::Action;
+use super::interpreter::Stage;
 use super::storm::Storm;
 use crate::config::hold::Hold;
-use crate::runner::events::Watcher;
 use crate::system::System;
 
 /// A guess at what a node logs while it receives a snapshot, but not while it takes its own.
@@ -26,18 +26,10 @@ pub(super) struct Situation {
     during: During,
     /// The node that the situation is about. In an election, this is the old leader.
     pub(super) node: usize,
-    /// The kill or partition that keeps the node away. Undoing it starts the restart or the snapshot transfer.
-    absence: Option<Applied>,
-    /// The signal that the situation has happened. An election has none: it is detected by a write that the new
-    /// majority acknowledges.
-    sign: Option<Sign>,
-}
-
-enum Sign {
-    Event(Watcher),
-    Action(Box<Action>),
-    /// The total number of acknowledged writes to wait for.
-    Writes(u64),
+    /// Its steps. Healing their kill or partition starts the restart or the snapshot transfer.
+    stage: Stage,
+    /// The number of acknowledged writes at which the load alone counts as having happened.
+    writes: u64,
 }
 
 /// The pattern of the log line that shows a snapshot transfer. The guess is used only if the system file names no line,
@@ -59,23 +51,38 @@ impl Driver<'_> {
         (0..self.pacing.cluster.nodes.len()).filter(move |other| *other != node)
     }
 
-    /// Injects a fault, and returns its record.
-    pub(super) async fn inject_now(&mut self, fault: FaultKind) -> Option<Applied> {
-        Some(self.apply(&fault.into(), self.number, self.now()).await?.0)
+    pub(super) fn place_of(&self, node: &NodeId) -> usize {
+        let place = self.pacing.cluster.nodes.iter().position(|it| it == node);
+        place.expect("only the cluster's nodes are watched")
     }
 
-    /// Undoes `fault`, if there is one, and announces that its nodes have returned, so that the load rereads keys
-    /// through them.
-    pub(super) async fn bring_back(&self, fault: Option<Applied>) {
-        if let Some(fault) = fault {
-            self.undo(fault.id).await;
-            self.run.events.ended(&fault.effect);
+    /// The operator action `name`. It runs on `node` if the system file does not define it, or
+    /// if its target is `One`, `Minority` or `Followers`. Otherwise it keeps the target from the system file.
+    pub(super) fn action_at(&self, name: &str, node: usize) -> FaultSpec {
+        let config = self.run.config;
+        let of_file = config
+            .system
+            .deployment
+            .faults
+            .get(name)
+            .and(config.system.deployment.faults_named(name, config.nodes));
+        let built_in = FaultKind::Action {
+            name: name.to_owned(),
+            target: Target::One,
+        };
+        let mut fault = of_file
+            .and_then(|mut faults| faults.pop())
+            .unwrap_or(built_in.into());
+        if let Some(target @ (Target::One | Target::Minority | Target::Followers)) = fault.kind.target_mut() {
+            *target = self.target_of([node]);
         }
+        fault
     }
 
     pub(super) async fn restart(&mut self, target: Target) {
-        let kill = self.inject_now(FaultKind::Kill { target }).await;
-        self.bring_back(kill).await;
+        let mut stage = Stage::seeded(self.number);
+        self.attempt_step(&mut stage, Verb::Kill(target)).await;
+        self.heal_all(&mut stage).await;
     }
 
     /// Waits for this many more acknowledged writes, for a limited time.
@@ -96,20 +103,16 @@ impl Driver<'_> {
         during: &During,
         node: usize,
     ) -> Situation {
-        let absence = match during {
+        let mut stage = Stage::seeded(self.number);
+        match during {
             During::Restart => {
-                self.inject_now(FaultKind::Kill {
-                    target: self.target_of([node]),
-                })
-                .await
+                self.attempt_step(&mut stage, Verb::Kill(self.target_of([node])))
+                    .await;
             }
             During::Snapshot => {
                 let shape = Shape::One(Some(self.pacing.cluster.nodes[node].clone()));
-                let cut = self
-                    .inject_now(FaultKind::Partition {
-                        shape,
-                        direction: Direction::Both,
-                    })
+                let direction = Direction::Both;
+                self.attempt_step(&mut stage, FaultKind::Partition { shape, direction })
                     .await;
                 self.await_more_writes(storm, self.missed_writes).await;
                 // Restart the other nodes, to force a snapshot transfer. Many systems keep a long log in memory, but
@@ -118,62 +121,53 @@ impl Driver<'_> {
                     self.restart(self.target_of(self.all_but(node))).await;
                     self.await_more_writes(storm, 1).await;
                 }
-                cut
             }
-            _ => None,
-        };
+            _ => {}
+        }
         Situation {
             during: during.clone(),
             node,
-            absence,
-            sign: None,
+            stage,
+            writes: u64::MAX,
         }
     }
 
     /// Begins a situation, and returns without waiting for it.
     pub(super) async fn begin(&mut self, storm: &mut Storm, situation: &mut Situation) {
-        let node = situation.node;
-        situation.sign = match &situation.during {
+        let (node, stage) = (situation.node, &mut situation.stage);
+        let event = match &situation.during {
+            During::Snapshot => Event::Log {
+                pattern: transfer_pattern(&self.run.config.system),
+            },
+            During::Restart => Event::Rejoin,
             During::Election => {
                 let round = storm.rounds.first(node);
-                self.begin_round(storm, &round).await;
-                None
+                return self.begin_round(storm, &round).await;
             }
-            During::Snapshot => {
-                let pattern = transfer_pattern(&self.run.config.system);
-                self.watch_node(Event::Log { pattern }, node).await
+            During::Action(name) => {
+                self.attempt_step(stage, self.action_at(name, node).kind).await;
+                return;
             }
-            During::Restart => self.watch_node(Event::Rejoin, node).await,
-            During::Action(name) => self
-                .begin_action_of(self.action_at(name, node), self.number, self.now())
-                .await
-                .map(|it| Sign::Action(it.into())),
-            _ => Some(Sign::Writes(self.run.observer.acknowledged() + WRITES)),
+            During::Load => {
+                situation.writes = self.run.observer.acknowledged() + WRITES;
+                return;
+            }
         };
-        self.bring_back(situation.absence.take()).await;
-    }
-
-    async fn watch_node(&self, event: Event, node: usize) -> Option<Sign> {
         let mut trigger = Trigger::new(event);
         trigger.node = self.target_of([node]);
-        self.run
-            .events
-            .watch(&trigger, self.number)
-            .await
-            .ok()
-            .map(Sign::Event)
+        self.attempt_step(stage, Verb::Arm(Point::Event(trigger.into())))
+            .await;
+        self.heal_all(stage).await;
     }
 
     pub(super) fn has_happened(&self, storm: &Storm, situation: &Situation) -> bool {
         let observer = &self.run.observer;
-        match &situation.sign {
-            Some(Sign::Event(watcher)) => watcher.fired().is_some(),
-            Some(Sign::Action(action)) => action.is_finished(),
-            Some(Sign::Writes(enough)) => observer.acknowledged() >= *enough,
-            None => observer
-                .writers(storm.since)
-                .iter()
-                .any(|node| !storm.rounds.behind.contains(node)),
+        let stage = &situation.stage;
+        match situation.during {
+            During::Load => observer.acknowledged() >= situation.writes,
+            During::Snapshot | During::Restart if stage.is_armed() => stage.fired().is_some(),
+            During::Action(_) if stage.action_began().is_some() => stage.has_finished_action(),
+            _ => (observer.writers(storm.since).iter()).any(|node| !storm.rounds.behind.contains(node)),
         }
     }
 
@@ -198,11 +192,20 @@ impl Driver<'_> {
 
     /// Undoes the faults of a situation. If the situation is an operator action, also waits for the action and records
     /// it. The action is allowed to fail if a node `was_held`.
-    pub(super) async fn finish_situation(&mut self, storm: &mut Storm, situation: Situation, was_held: bool) {
+    pub(super) async fn finish_situation(
+        &mut self,
+        storm: &mut Storm,
+        mut situation: Situation,
+        was_held: bool,
+    ) {
         self.heal(storm).await;
-        if let Some(Sign::Action(action)) = situation.sign {
-            self.end_action(Some(*action), was_held.then_some("a hold")).await;
+        if was_held {
+            situation
+                .stage
+                .interrupt_action(&self.pacing.cluster.nodes, "a hold");
         }
+        self.attempt_step(&mut situation.stage, Verb::Await(Condition::Action))
+            .await;
     }
 }
 

@@ -8,7 +8,7 @@ use nemesis::fault::{HoldPoint, MembershipChange, StormPart};
 use nemesis::{FaultKind, NodeId, Span, Target};
 
 use super::Driver;
-use super::stage::Stage;
+use super::interpreter::Stage;
 use crate::config::schedule::Turn;
 use crate::config::storm::{ROUNDS, STEP_DOWN};
 use crate::runner::pacing::whole_millis;
@@ -78,10 +78,8 @@ fn can_afford_restart(restarts: u32, startup: Duration, elapsed: Duration) -> bo
 }
 
 /// A step that waits for `condition`, for a limited time.
-fn wait(condition: Condition, within: Duration) -> Step {
-    let mut step = Step::from(Verb::Await(condition));
-    step.options.within = Some(Span(whole_millis(within)));
-    step
+pub(super) fn wait(condition: Condition, within: Duration) -> Step {
+    Step::from(Verb::Await(condition)).within(within)
 }
 
 impl Driver<'_> {
@@ -111,23 +109,17 @@ impl Driver<'_> {
     }
 
     /// Takes a step, and returns whether it succeeded. A storm goes on in any case.
-    async fn take(&mut self, storm: &mut Storm, step: impl Into<Step>) -> bool {
-        let mut step = step.into();
-        step.options.optional = true;
-        self.perform(&mut storm.stage, &step).await.is_ok()
+    pub(super) async fn take(&mut self, storm: &mut Storm, step: impl Into<Step>) -> bool {
+        self.attempt_step(&mut storm.stage, step).await
     }
 
     /// Takes a step under a new name, and returns that name if it succeeded.
     async fn take_named(&mut self, storm: &mut Storm, step: impl Into<Step>) -> Option<NodeId> {
-        let mut step = step.into();
         storm.names += 1;
-        step.options.name = format!("f{}", storm.names).parse().ok();
-        step.options
-            .name
-            .clone()
-            .filter(|_| true)
-            .zip(self.take(storm, step).await.then_some(()))
-            .map(|it| it.0)
+        let name: NodeId = format!("f{}", storm.names).parse().ok()?;
+        self.take(storm, step.into().named(name.clone()))
+            .await
+            .then_some(name)
     }
 
     /// Runs the storm of `turn` to its end. No other fault starts or ends meanwhile.
@@ -416,13 +408,14 @@ impl Driver<'_> {
         );
         writes.options.count = Some(SAVE_WITHIN.0);
         self.take(storm, writes).await;
-        let Some((node, what, _)) = storm.stage.saves.lock().caught.clone() else {
+        let Some((name, what, _)) = storm.stage.saves.lock().caught.clone() else {
             // Every step that the system takes has had its turn, so start again.
             self.take(storm, release).await;
             *storm.stage.saves.lock() = Saves::default();
             return;
         };
-        let (name, target) = (self.pacing.cluster.nodes[node].clone(), storm.target(&[node]));
+        let node = self.place_of(&name);
+        let target = storm.target(&[node]);
         self.explain(
             &FaultKind::Kill {
                 target: target.clone(),
@@ -430,9 +423,8 @@ impl Driver<'_> {
             .into(),
             &format!("{name} {what}"),
         );
-        let mut point = wait(Condition::Point, SAVE_AGAIN);
-        point.options.name = Some(name);
-        self.take(storm, point).await;
+        self.take(storm, wait(Condition::Point, SAVE_AGAIN).named(name))
+            .await;
         let kill = self.take_named(storm, Verb::Kill(target)).await;
         self.take(storm, release).await;
         storm.save_kills += 1;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis::fault::effect::Effect;
-use nemesis::{Applied, FaultId, FaultKind, FaultSpec, NodeId, Target};
+use nemesis::{Applied, FaultId, FaultKind, FaultSpec, NodeId};
 
 use super::held_fsync::{Hold, bystanders};
 use super::observer::Observer;
@@ -38,8 +38,6 @@ const OVERHEAD: Duration = Duration::from_secs(1);
 const RECOVERY_FACTOR: u32 = 5;
 /// How long the faults wait for a node that is not ready while the others serve, as a multiple of the startup time.
 const STRAGGLER_FACTOR: u32 = 3;
-/// How long nodes are without power after a write was acknowledged while their fsyncs were held.
-const OUTAGE: Duration = Duration::from_millis(200);
 /// Steps of a plan that start less than this far apart count as starting together.
 const TOGETHER: Duration = Duration::from_millis(100);
 
@@ -72,15 +70,11 @@ pub(super) enum Action {
 }
 
 /// Why a fault is active.
-pub(super) enum Purpose {
+enum Purpose {
     /// It is the step at this index of the executed plan.
     Step(usize),
     /// It holds fsyncs. Its step keeps the planned length, however early the power fails.
     Hold(Hold),
-    /// It is the power failure that ends a hold.
-    Outage,
-    /// It is that power failure on the nodes that were not held. They stay down until the others acknowledge a write.
-    Bystanders,
 }
 
 /// A fault that is applied.
@@ -240,9 +234,9 @@ impl<'a> Pacing<'a> {
         self.observer.has_served(now.saturating_sub(JUST_NOW))
     }
 
-    /// The nodes that can still form a quorum under the active faults.
-    fn quorum(&self) -> super::sides::Nodes {
-        let effects: Vec<&Effect> = self.active.iter().map(|active| &active.effect).collect();
+    /// The nodes that can still form a quorum under the active faults, and these other `effects`.
+    fn quorum<'e>(&'e self, mut effects: Vec<&'e Effect>) -> super::sides::Nodes {
+        effects.extend(self.active.iter().map(|active| &active.effect));
         quorum_side(&self.cluster.nodes, &effects)
     }
 
@@ -252,21 +246,14 @@ impl<'a> Pacing<'a> {
             let waits = self.config.workload.needs("lock");
             // Stop holding the fault if overlapping faults have left no quorum that could take over.
             !takeover.is_complete(&self.observer, dwell, waits, now)
-                && !self.quorum().is_disjoint(&takeover.others)
+                && !self.quorum(Vec::new()).is_disjoint(&takeover.others)
         };
-        let is_held = match active.purpose {
-            Purpose::Bystanders => self.observer.writers(active.due).is_empty(),
-            _ => active.takeover.as_ref().is_some_and(is_held),
-        };
+        let is_held = active.takeover.as_ref().is_some_and(is_held);
         now >= active.due && (now >= active.deadline || !is_held)
     }
 
     /// Whether another fault may start beside the active ones.
     fn has_room(&self, now: Duration) -> bool {
-        let is_outage = |active: &Active| matches!(active.purpose, Purpose::Outage | Purpose::Bystanders);
-        if self.active.iter().any(is_outage) && !self.is_trigger_next(now) {
-            return false;
-        }
         if !self.is_paced() || self.is_calm() {
             return true;
         }
@@ -474,9 +461,10 @@ impl<'a> Pacing<'a> {
         true
     }
 
-    /// Stops waiting for failovers that a later fault has made impossible, since their absence proves nothing.
-    pub(super) fn abandon_takeovers(&mut self) {
-        let quorum = self.quorum();
+    /// Stops waiting for failovers that a later fault has made impossible, since their absence proves nothing. `more` has
+    /// the effects of the faults that belong to no turn.
+    pub(super) fn abandon_takeovers(&mut self, more: Vec<&Effect>) {
+        let quorum = self.quorum(more);
         for active in &mut self.active {
             (active.takeover)
                 .take_if(|takeover| takeover.failover().is_none() && quorum.is_disjoint(&takeover.others));
@@ -496,45 +484,18 @@ impl<'a> Pacing<'a> {
         })
     }
 
-    /// The fault of the hold at `place`, and the power failures that end it.
-    pub(super) fn outages(&self, place: usize) -> (FaultSpec, Vec<(Turn, Purpose)>) {
+    /// The fault of the hold at `place`, and the nodes that lose power at its end: the held ones, and then any others.
+    pub(super) fn outage(&self, place: usize) -> (FaultSpec, Vec<Vec<NodeId>>) {
         let hold = &self.active[place];
         let held: Vec<NodeId> = hold.effect.disks.keys().cloned().collect();
         let others = bystanders(&self.cluster.nodes, &held);
-        let outage = |(nodes, purpose)| {
-            let target = Target::Named(nodes);
-            let fault = FaultKind::PowerFailure { target, torn: false }.into();
-            (
-                Turn {
-                    fault,
-                    ..hold.turn.clone()
-                },
-                purpose,
-            )
-        };
-        let groups = [(held, Purpose::Outage), (others, Purpose::Bystanders)].into_iter();
-        let outages = groups.filter(|(nodes, _)| !nodes.is_empty()).map(outage);
-        (hold.turn.fault.clone(), outages.collect())
+        let groups = [held, others].into_iter().filter(|nodes| !nodes.is_empty());
+        (hold.turn.fault.clone(), groups.collect())
     }
 
-    /// Tracks one of the [outages](Self::outages).
-    pub(super) fn activate_outage(
-        &mut self,
-        (turn, purpose): (Turn, Purpose),
-        (applied, before): (Applied, Before),
-        now: Duration,
-    ) {
-        self.active.push(Active {
-            id: applied.id,
-            effect: applied.effect,
-            turn,
-            purpose,
-            started: before.at,
-            due: now + OUTAGE,
-            deadline: now + OUTAGE + SETTLE.max(2 * self.slowest()),
-            takeover: None,
-            searching: false,
-        });
+    /// How long those others wait for the held nodes to acknowledge a write.
+    pub(super) fn longest_outage(&self) -> Duration {
+        SETTLE.max(2 * self.slowest())
     }
 
     // ---- Ending faults ----
@@ -542,8 +503,7 @@ impl<'a> Pacing<'a> {
     /// Ends the active fault at `place`, and adapts the schedule to its measurements.
     pub(super) fn end(&mut self, place: usize, now: Duration) -> Ended {
         let active = self.active.remove(place);
-        self.next_start += now.saturating_sub(active.due.max(self.delayed_until));
-        self.delayed_until = now;
+        self.postpone(active.due, now);
         let mut ended = self.measure(&active, now);
         if let Some(takeover) = active.takeover.as_ref().filter(|_| self.is_paced()) {
             if ended.lasted >= self.schedule.limit
@@ -564,6 +524,12 @@ impl<'a> Pacing<'a> {
             }
         }
         ended
+    }
+
+    /// Delays the next turn, because a fault that was `due` to end has lasted until `now`.
+    pub(super) fn postpone(&mut self, due: Duration, now: Duration) {
+        self.next_start += now.saturating_sub(due.max(self.delayed_until));
+        self.delayed_until = now;
     }
 
     /// Ends every active fault, because the load has ended.

@@ -1,6 +1,7 @@
 //! Tests of the pacing policy, with a fake clock and simulated clients.
 
 use checker::history::{Nanos, Value};
+use nemesis::Target;
 use rand::SeedableRng;
 
 use super::*;
@@ -257,9 +258,8 @@ fn only_a_hold_of_fsyncs_ends_in_a_power_failure() {
             "{json}"
         );
         if cuts_power {
-            let outages = run.pacing.outages(0).1;
-            let faults: Vec<String> = outages.iter().map(|(turn, _)| turn.fault.to_string()).collect();
-            assert_eq!(faults, ["power-failure n1,n2", "power-failure n3"]);
+            let nodes = [1, 2, 3].map(NodeId::numbered);
+            assert_eq!(run.pacing.outage(0).1, [&nodes[..2], &nodes[2..]]);
         }
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use nemesis::backend::lab::CallStep;
-use nemesis::fault::{FileCall, HoldPoint};
+use nemesis::NodeId;
+use nemesis::fault::{CallStep, FileCall, HoldPoint};
 
 use crate::finding::file_pattern;
 
-/// The state that a storm shares with its disk traps.
+/// The state that a storm shares with its latch.
 #[derive(Debug, Default)]
 pub(in crate::runner) struct Saves {
     /// The kinds of step that have had their kill. Files that differ only in a number or a random part are of one kind.
@@ -17,12 +17,12 @@ pub(in crate::runner) struct Saves {
     /// after, because only the later kill can lose an acknowledged write.
     pub(in crate::runner) is_serving: bool,
     /// The node that waits for its kill, what it did, and the point at which a replay can stop it.
-    pub(in crate::runner) caught: Option<(usize, String, HoldPoint)>,
+    pub(in crate::runner) caught: Option<(NodeId, String, HoldPoint)>,
 }
 
 impl Saves {
     /// Whether `node` is to be killed at this step.
-    pub(in crate::runner) fn catches(&mut self, node: usize, step: CallStep<'_>) -> bool {
+    pub(in crate::runner) fn catches(&mut self, node: &NodeId, step: CallStep<'_>) -> bool {
         if step.call == FileCall::Fsync || self.caught.is_some() {
             return false;
         }
@@ -38,7 +38,7 @@ impl Saves {
                 call: step.call,
                 files,
             });
-            (node, step.to_string(), point)
+            (node.clone(), step.to_string(), point)
         });
         is_new
     }
@@ -66,7 +66,7 @@ mod tests {
                 side,
                 paths: &[path.into()],
             };
-            assert_eq!(saves.catches(0, step), expected, "{step}");
+            assert_eq!(saves.catches(&NodeId::numbered(1), step), expected, "{step}");
             saves.caught = None;
         }
         saves.is_serving = true;
@@ -76,7 +76,7 @@ mod tests {
             paths: &["snapshot".into()],
         };
         assert!(
-            saves.catches(0, step),
+            saves.catches(&NodeId::numbered(1), step),
             "it counts again once writes are acknowledged"
         );
     }

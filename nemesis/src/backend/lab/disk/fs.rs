@@ -3,6 +3,7 @@
 //! The kernel never caches attributes or names (their TTL is zero), and caches pages only until the file is
 //! closed. After a power failure it must not serve data that the disk has lost.
 
+use crate::fault::CallStep;
 use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::ops::Range;
@@ -21,8 +22,7 @@ use nix::libc;
 use rand::RngExt;
 
 use super::caller::{Caller, calling_thread};
-use super::step::CallStep;
-use super::{Shared, State, gate, holds};
+use super::{Shared, State, gate};
 use crate::backend::lab::error_hook::{ErrorHook, PendingCall};
 use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, Paths, ROOT, SyncScope};
 use crate::fault::link::Probability;
@@ -933,16 +933,16 @@ impl Filesystem for Fs {
         let is_mapped = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         // A hold may block this FUSE thread. It catches only one call, so the remaining FUSE threads keep serving the
         // disk.
-        let is_watched = !is_mapped && !state.gate.latches.is_empty();
+        let is_watched = !is_mapped && state.gate.has_hold();
         let paths = &Vec::from_iter(is_watched.then(|| state.model.live().path_of(inode.0)).flatten());
         let step = |side| CallStep {
             call: Gated::Write,
             side,
             paths,
         };
-        let written = holds::offer(&self.0, &mut state, step(Side::Before))
+        let written = gate::offer(&self.0, &mut state, step(Side::Before))
             .and_then(|()| state.write(inode.0, offset, data, is_mapped))
-            .and_then(|written| holds::offer(&self.0, &mut state, step(Side::After)).map(|()| written));
+            .and_then(|written| gate::offer(&self.0, &mut state, step(Side::After)).map(|()| written));
         // A thread of another PID namespace has the id 0. Its sync covers the whole file.
         if written.is_ok() && !is_mapped && flags.0 & libc::O_DSYNC != 0 && request.pid() != 0 {
             let has_metadata = flags.0 & libc::O_SYNC == libc::O_SYNC;

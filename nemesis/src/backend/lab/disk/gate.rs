@@ -1,126 +1,120 @@
-//! Blocks a node's fsyncs, renames, truncations and deletions while fsyncs are held or a trap has caught a call.
+//! Makes a node's file calls wait: its fsyncs while they are held, and the call that a [`Latch`] has caught.
 //!
 //! A call that waits here never reports success without having been performed. A process cannot exit or stop while
 //! the disk owes it a reply, so killing or pausing a node also ends the wait, with an [`Interrupt`].
+//!
+//! The kernel locks a folder while FUSE renames or deletes in it, so holding such a call in FUSE would block other
+//! calls in that folder too. Where it can, `syscalls.rs` therefore intercepts renames and deletions with seccomp, and
+//! holds them before the kernel takes that lock.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use nix::errno::Errno;
 use parking_lot::MutexGuard;
 
 use super::caller::calling_thread;
-use super::step::{CallStep, Interrupt};
-use super::{Shared, State, holds};
+use super::{Shared, State};
+use crate::backend::DiskTrap;
 use crate::backend::latch::Latch;
-use crate::backend::{DiskTrap, OnDiskCall};
 use crate::disk::Image;
 use crate::fault::node::NodeId;
-use crate::fault::{Event, FileCall as Call, Side, Trigger};
+use crate::fault::{CallStep, FileCall as Call, Side};
 
-/// The longest that a caught call waits for its fault.
-const LONGEST_CATCH: Duration = Duration::from_secs(5);
+/// What happens to blocked calls while a signal is delivered to the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interrupt {
+    /// They fail without being performed. Only for a node that was sent SIGKILL, and so never sees the error.
+    Fail,
+    /// They are performed.
+    Complete,
+}
 
-/// Decides whether a trap catches a call. It runs while the disk is locked.
-pub type Catcher = Box<dyn FnMut(CallStep<'_>) -> bool + Send>;
-
-/// The state that decides whether a call must wait: the hold on fsyncs, the traps and the latches.
+/// The state that decides whether a call must wait.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     pub(super) holds_fsyncs: bool,
     /// How many fsyncs have waited in the current hold.
     pub(super) held_fsyncs: u64,
     pub(super) interrupt: Option<Interrupt>,
-    traps: Vec<Trap>,
-    traps_set: u64,
-    /// The latches of the holds that watch this disk, each with the name of the disk's node.
-    pub(super) latches: Vec<(NodeId, Arc<Latch>)>,
+    /// The latches that watch this disk, each with the name of the disk's node.
+    latches: Vec<(NodeId, Arc<Latch>)>,
     /// The threads whose latest rename or deletion entered the kernel before any hold watched this disk. The kernel has
     /// already locked the folder for such a call, so holding it would block other calls in that folder too. A hold
     /// therefore skips it, and waits for a later call.
     pub(super) too_early: BTreeSet<u32>,
 }
 
-struct Trap {
-    id: u64,
-    catches: Catcher,
-    /// The deadline for releasing the call that this trap caught.
-    caught_until: Option<Instant>,
-}
-
-impl std::fmt::Debug for Trap {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "trap {}", self.id)
-    }
-}
-
 impl Gate {
     /// Whether a call may have to wait.
     pub(super) fn is_active(&self) -> bool {
-        self.holds_fsyncs || !self.traps.is_empty() || !self.latches.is_empty()
+        self.holds_fsyncs || !self.latches.is_empty()
+    }
+
+    /// Whether a call may have to wait while the disk serves all others.
+    pub(super) fn has_hold(&self) -> bool {
+        self.latches.iter().any(|(_, latch)| !latch.has_selector())
     }
 
     /// Whether an fsync would wait now.
     pub(super) fn is_closed(&self) -> bool {
-        self.holds_fsyncs || self.caught_until().is_some()
+        self.holds_fsyncs || self.stopped_until().is_some()
     }
 
-    fn caught_until(&self) -> Option<Instant> {
-        let ends = self.traps.iter().filter_map(|trap| trap.caught_until);
-        ends.max().filter(|end| *end > Instant::now())
-    }
-
-    /// Shows a call to each trap.
-    fn count(&mut self, call: Call, side: Side, paths: &[PathBuf]) {
-        for trap in &mut self.traps {
-            if (trap.catches)(CallStep { call, side, paths }) {
-                trap.caught_until = Some(Instant::now() + LONGEST_CATCH);
-            }
-        }
+    fn stopped_until(&self) -> Option<Instant> {
+        self.latches
+            .iter()
+            .filter_map(|(node, latch)| latch.stops_until(node))
+            .max()
     }
 }
 
-/// Sets a trap for the disk call that `trigger` waits for.
-pub(super) fn set_trap(shared: &Arc<Shared>, trigger: &Trigger, on_call: OnDiskCall) -> DiskTrap {
-    let (trigger, mut on_call, mut count) = (trigger.clone(), Some(on_call), 0_u32);
-    let catches = move |step: CallStep<'_>| {
-        let ((Event::Fsync { side, files }, Call::Fsync) | (Event::Rename { side, files }, Call::Rename)) =
-            (&trigger.event, step.call)
-        else {
-            return false;
-        };
-        let has_file = (files.as_ref()).is_none_or(|files| step.paths.iter().any(|path| files.matches(path)));
-        if *side != step.side || !has_file {
-            return false;
-        }
-        count = count.saturating_add(1);
-        on_call
-            .take_if(|_| count >= trigger.nth)
-            .is_some_and(|on_call| on_call(step.to_string()))
-    };
-    catch_calls(shared, Box::new(catches))
-}
-
-/// Sets a trap for the calls that `catches` selects.
-pub(super) fn catch_calls(shared: &Arc<Shared>, catches: Catcher) -> DiskTrap {
-    let gate = &mut shared.state.lock().gate;
-    gate.traps_set += 1;
-    let id = gate.traps_set;
-    gate.traps.push(Trap {
-        id,
-        catches,
-        caught_until: None,
-    });
-    let shared = Arc::clone(shared);
+/// Lets `latch` count the disk's calls and catch one of them, until the returned guard is dropped.
+pub(super) fn watch(shared: &Arc<Shared>, node: &NodeId, latch: &Arc<Latch>) -> DiskTrap {
+    let (shared, latch) = (Arc::clone(shared), Arc::clone(latch));
+    (shared.state.lock().gate.latches).push((node.clone(), Arc::clone(&latch)));
     DiskTrap::new(move || {
-        shared.state.lock().gate.traps.retain(|trap| trap.id != id);
+        (shared.state.lock().gate.latches).retain(|(_, other)| !Arc::ptr_eq(other, &latch));
         shared.changed.notify_all();
     })
 }
 
-/// Performs a call once nothing makes it wait. `paths` names its files, for the traps.
+/// Returns the latch that catches this step of a call, among those with a selector or among those without.
+pub(super) fn catch(state: &State, step: CallStep<'_>, by_selector: bool) -> Option<Arc<Latch>> {
+    let is_on = !state.off && state.gate.interrupt.is_none();
+    let mut latches = (state.gate.latches.iter()).filter(|(_, it)| is_on && it.has_selector() == by_selector);
+    let (_, latch) = latches.find(|(node, latch)| latch.catch_call(node, step))?;
+    Some(Arc::clone(latch))
+}
+
+/// Waits until the latch is released, or a signal must reach the node. Fails if the node is being killed.
+pub(super) fn await_release(
+    shared: &Shared,
+    state: &mut MutexGuard<'_, State>,
+    latch: &Latch,
+) -> Result<(), Errno> {
+    loop {
+        if state.off || state.gate.interrupt == Some(Interrupt::Fail) {
+            return Err(Errno::EIO);
+        } else if latch.is_released() || state.gate.interrupt.is_some() {
+            return Ok(());
+        }
+        shared.changed.wait(state);
+    }
+}
+
+/// Blocks the call if a hold catches it at this step. The wait ends as described for [`await_release`].
+pub(super) fn offer(
+    shared: &Shared,
+    state: &mut MutexGuard<'_, State>,
+    step: CallStep<'_>,
+) -> Result<(), Errno> {
+    catch(state, step, false).map_or(Ok(()), |latch| await_release(shared, state, &latch))
+}
+
+/// Performs a call once nothing makes it wait. `paths` names its files, for the latches.
 pub(super) fn pass(
     shared: &Shared,
     call: Call,
@@ -128,45 +122,37 @@ pub(super) fn pass(
     perform: impl FnOnce() -> Result<(), Errno>,
 ) -> Result<(), Errno> {
     let mut state = shared.state.lock();
-    // While one call is caught, the others wait uncounted, so that the fault sees the disk in the same state
+    // While a selected call waits, the others wait uncounted, so that the fault sees the disk in the same state
     // as that call.
     wait(shared, &mut state, false)?;
-    let has_watchers = !state.gate.traps.is_empty() || !state.gate.latches.is_empty();
-    let is_watched = has_watchers && !state.off && state.gate.interrupt.is_none();
+    let is_watched = !state.gate.latches.is_empty() && !state.off && state.gate.interrupt.is_none();
     let paths = is_watched.then(|| paths(state.model.live()));
     if let Some(paths) = &paths {
         let is_too_early = matches!(call, Call::Rename | Call::Delete)
             && calling_thread().is_some_and(|thread| state.gate.too_early.remove(&thread));
+        let side = Side::Before;
         if !is_too_early {
-            let side = Side::Before;
-            holds::offer(shared, &mut state, CallStep { call, side, paths })?;
+            offer(shared, &mut state, CallStep { call, side, paths })?;
         }
-        state.gate.count(call, Side::Before, paths);
+        catch(&state, CallStep { call, side, paths }, true);
     }
     let is_fsync = call == Call::Fsync;
     state.gate.held_fsyncs += u64::from(is_fsync && state.gate.holds_fsyncs);
     wait(shared, &mut state, is_fsync)?;
     MutexGuard::unlocked(&mut state, perform)?;
     if let Some(paths) = &paths {
-        state.gate.count(call, Side::After, paths);
-        holds::offer(
-            shared,
-            &mut state,
-            CallStep {
-                call,
-                side: Side::After,
-                paths,
-            },
-        )?;
+        let side = Side::After;
+        catch(&state, CallStep { call, side, paths }, true);
+        offer(shared, &mut state, CallStep { call, side, paths })?;
     }
     wait(shared, &mut state, false)
 }
 
-/// Waits while a trap has caught a call. With `can_be_held`, also waits while fsyncs are held.
+/// Waits while the disk stands still at a selected call. With `can_be_held`, also waits while fsyncs are held.
 fn wait(shared: &Shared, state: &mut MutexGuard<'_, State>, can_be_held: bool) -> Result<(), Errno> {
     let mut has_waited = false;
     loop {
-        let caught = state.gate.caught_until();
+        let caught = state.gate.stopped_until();
         let must_wait = caught.is_some() || can_be_held && state.gate.holds_fsyncs;
         let is_dying = state.off || state.gate.interrupt == Some(Interrupt::Fail);
         if is_dying && (must_wait || has_waited) {
@@ -222,12 +208,13 @@ mod tests {
     }
 
     fn trap(shared: &Arc<Shared>, side: Side, nth: u32) -> (DiskTrap, Receiver<String>) {
-        let files = Some("*.wal".parse().expect("a pattern"));
-        let mut trigger = Trigger::new(Event::Fsync { side, files });
-        trigger.nth = nth;
-        let (caught, details) = channel();
-        let on_call = Box::new(move |detail| caught.send(detail).is_ok());
-        (set_trap(shared, &trigger, on_call), details)
+        let (mut left, (caught, details)) = (nth, channel());
+        let latch = Latch::selecting(Box::new(move |_, step| {
+            let is_log = step.paths[0].extension().is_some_and(|it| it == "wal");
+            left -= u32::from((step.call, step.side) == (Call::Fsync, side) && is_log);
+            left == 0 && caught.send(step.to_string()).is_ok()
+        }));
+        (watch(shared, &NodeId::numbered(1), &latch), details)
     }
 
     #[test]
@@ -262,7 +249,7 @@ mod tests {
             false,
             Default::default(),
         );
-        let watch = holds::watch(&shared, &NodeId::numbered(1), &latch);
+        let watch = watch(&shared, &NodeId::numbered(1), &latch);
         let renames = std::thread::spawn(move || {
             let _caller = super::super::caller::Caller::enter(7);
             ["early", "late"].map(|name| pass(&shared, Call::Rename, |_| vec![name.into()], || Ok(())))

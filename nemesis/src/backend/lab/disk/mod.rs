@@ -4,9 +4,7 @@
 
 pub(super) mod caller;
 mod fs;
-pub(super) mod gate;
-mod holds;
-pub(super) mod step;
+mod gate;
 mod syscalls;
 #[cfg(test)]
 mod tests;
@@ -25,20 +23,20 @@ use parking_lot::{Condvar, Mutex};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use crate::backend::DiskTrap;
 use crate::backend::lab::DiskSpec;
 use crate::backend::lab::error_hook::ErrorHook;
 use crate::backend::latch::Latch;
 use crate::backend::linux::damage::{self, DataFile, Wound};
-use crate::backend::{DiskTrap, OnDiskCall};
 use crate::disk::{
     Call, CallLog, Change, Image, Inode, Kind, Model, Node, OnFileEvent, Pages, SyncScope, Trace, Unseen,
     Watcher,
 };
 use crate::fault::link::Probability;
 use crate::fault::node::NodeId;
-use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
+use crate::fault::{Damage, DiskFault, FilePattern, LostFile};
 use gate::Gate;
-pub(crate) use step::Interrupt;
+pub(crate) use gate::Interrupt;
 
 /// The number of threads per disk: enough that a slow fsync does not block other calls.
 const THREADS: usize = 4;
@@ -435,19 +433,9 @@ impl Disk {
         self.shared.changed.notify_all();
     }
 
-    /// Sets a trap for the call that `trigger` waits for.
-    pub(crate) fn set_trap(&self, trigger: &Trigger, on_call: OnDiskCall) -> DiskTrap {
-        gate::set_trap(&self.shared, trigger, on_call)
-    }
-
-    /// Sets a trap for the calls that `catches` selects.
-    pub(crate) fn catch_calls(&self, catches: gate::Catcher) -> DiskTrap {
-        gate::catch_calls(&self.shared, catches)
-    }
-
     /// Lets a hold's `latch` count this disk's calls and catch one of them, until the returned guard is dropped.
     pub(crate) fn watch_for_hold(&self, node: &NodeId, latch: &Arc<Latch>) -> DiskTrap {
-        holds::watch(&self.shared, node, latch)
+        gate::watch(&self.shared, node, latch)
     }
 
     /// Builds up unsynced writes before a torn power failure. Holds one fsync while more writes accumulate,

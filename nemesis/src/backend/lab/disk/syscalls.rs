@@ -3,6 +3,7 @@
 //! The kernel passes on neither `sync`, `syncfs` and `sync_file_range` nor the range of an `msync`, and the FUSE library
 //! lacks `O_TMPFILE`. In a run with [holds](super::holds), renames and deletions are intercepted too.
 
+use crate::fault::CallStep;
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -20,8 +21,6 @@ use nix::unistd::Pid;
 use super::Shared;
 use super::fs::{UNNAMED, on_own_thread};
 use super::gate;
-use super::holds;
-use super::step::CallStep;
 use crate::backend::latch::Latch;
 use crate::disk::{self, Inode, PAGE, SyncScope};
 use crate::fault::{FileCall as Call, Side};
@@ -236,7 +235,7 @@ impl Interceptor {
             {
                 let shared = Arc::clone(&self.shared);
                 on_own_thread(move || {
-                    let released = holds::await_release(&shared, &mut shared.state.lock(), &latch);
+                    let released = gate::await_release(&shared, &mut shared.state.lock(), &latch);
                     reply(&listener, request.id, released.err().map(Err));
                 });
             } else {
@@ -261,7 +260,7 @@ impl Interceptor {
             _ => return None,
         };
         let mut state = self.shared.state.lock();
-        if state.gate.latches.is_empty() {
+        if !state.gate.has_hold() {
             state.gate.too_early.insert(request.pid);
             return None;
         }
@@ -278,14 +277,8 @@ impl Interceptor {
         let paths: &Vec<PathBuf> = &names.into_iter().map(on_disk).collect::<Option<_>>()?;
         let state = self.shared.state.lock();
         state.model.live().find(&paths[0]).ok()?;
-        holds::catch(
-            &state,
-            CallStep {
-                call,
-                side: Side::Before,
-                paths,
-            },
-        )
+        let side = Side::Before;
+        gate::catch(&state, CallStep { call, side, paths }, false)
     }
 
     /// Handles an intercepted call and returns its result; `None` lets the kernel perform it. `process` is the

@@ -6,10 +6,7 @@ use nemesis::fault::script::{Condition, Step, Verb};
 use nemesis::fault::{Event, Trigger};
 use nemesis::{NodeId, Span, Target};
 
-use super::Driver;
-use super::interpreter::Chosen;
-use super::stage::{Active, Mark, Stage, Trap};
-use crate::analysis::{Isolation, Note};
+use super::{Chosen, Driver, Mark, Stage};
 use crate::runner::takeover::SHORTEST_GAP;
 
 /// How often a condition is checked.
@@ -24,7 +21,7 @@ impl Driver<'_> {
     }
 
     /// Returns whether `is_met` became true within `timeout`.
-    pub(super) async fn await_condition(
+    pub(in crate::runner::driver) async fn await_condition(
         &self,
         stage: &Stage,
         timeout: Duration,
@@ -81,6 +78,8 @@ impl Driver<'_> {
                 self.sleep_until(began + time).await;
                 return Ok(Vec::new());
             }
+            Condition::Action if self.end_action(stage).await => Some(Vec::new()),
+            Condition::Action => return Err("the action has failed".to_owned()),
             Condition::Leader => self.choose(stage, step, &Target::Leader).await.ok(),
             Condition::Ready => self.await_nodes(limit).await.then(Vec::new),
             Condition::Point => self.await_point(stage, limit).await,
@@ -92,7 +91,7 @@ impl Driver<'_> {
                 self.now() - began
             ));
         };
-        // The steps of a storm wait for several things that all count from the same fault.
+        // Several optional waits can count from the same fault.
         if !step.options.optional {
             stage.mark = Mark::new(self.now(), &self.run.observer);
         }
@@ -148,36 +147,6 @@ impl Driver<'_> {
         Ok(happened())
     }
 
-    /// Waits until a node is at an armed point, and returns that node. It stays there until the point is released.
-    async fn await_point(&self, stage: &mut Stage, limit: Duration) -> Option<Vec<NodeId>> {
-        let has_caught = |trap: &Trap| match trap {
-            Trap::Hold(hold, _) => hold.caught().map(|it| it.node.clone()),
-            Trap::Saves { .. } => {
-                Some(self.pacing.cluster.nodes[stage.saves.lock().caught.as_ref()?.0].clone())
-            }
-        };
-        let caught = || {
-            (stage.armed.iter().enumerate())
-                .rev()
-                .find_map(|(place, it)| Some((place, has_caught(&it.trap)?)))
-        };
-        self.await_condition(stage, limit, || caught().is_some()).await;
-        let (place, node) = caught()?;
-        let armed = stage.armed.remove(place);
-        match armed.trap {
-            Trap::Hold(hold, fault) => stage
-                .active
-                .extend(self.report_hold(hold, &fault).await.map(|id| Active {
-                    name: armed.step.options.name,
-                    nodes: vec![node.clone()],
-                    id,
-                    effect: None,
-                })),
-            Trap::Saves { .. } => stage.armed.insert(place, armed),
-        }
-        Some(vec![node])
-    }
-
     /// Waits until all nodes are ready. Returns false if they are not, or if the load ends first.
     async fn await_nodes(&self, limit: Duration) -> bool {
         let (cluster, config) = (self.run.cluster, self.run.config);
@@ -226,19 +195,5 @@ impl Driver<'_> {
         if was_leader || took >= SHORTEST_GAP {
             self.record_failover(took, Some(took), false);
         }
-    }
-
-    /// Records a fault that has `lasted` this long, and the `failover` that it has forced.
-    pub(super) fn record_failover(&mut self, lasted: Duration, failover: Option<Duration>, aimed: bool) {
-        let recovery = &mut self.pacing.recovery;
-        recovery.slowest_failover = recovery.slowest_failover.max(failover);
-        let millis = |time: Duration| time.as_millis() as u64;
-        let isolation = Isolation {
-            aimed,
-            lasted_ms: millis(lasted),
-            failover_ms: failover.map(millis),
-            limit_ms: millis(self.pacing.schedule.limit),
-        };
-        Note::Isolation(isolation).record(&self.run.recorder, "isolation");
     }
 }
