@@ -265,8 +265,9 @@ fn trace<'a>(
     let ends_with = |has: bool| finals.values().any(|found| *found == has);
     // A node that stays the only writer, and never misses the write, has not been replaced: the others may only lag.
     let later_writers = summary.last_writes.iter().filter(|(_, last)| **last > place);
-    let is_sole_writer = later_writers.map(|(node, _)| *node).eq([write.node()])
-        && all_misses.iter().all(|it| it.operation.node() != write.node());
+    let later_writers = later_writers.map(|(node, _)| node).chain(&key.later_writers);
+    let is_sole_writer =
+        later_writers.eq([&write.node()]) && all_misses.iter().all(|it| it.operation.node() != write.node());
     // An overwritten write is not lost just because some nodes end with an even older value.
     let is_kept = finals.len() < summary.final_reads.len();
 

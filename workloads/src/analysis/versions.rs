@@ -3,6 +3,8 @@
 //! A key is either a register, whose writes replace each other, or a collection, whose writes add up. Only real-time order
 //! is used, so a read misses a write only if no linearization could put the read first.
 
+mod queue;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
@@ -49,6 +51,8 @@ pub(crate) struct Key<'a> {
     pub(crate) writes: Vec<Write<'a>>,
     pub(crate) reads: Vec<Read<'a>>,
     pub(crate) is_collection: bool,
+    /// If this is one element of a queue: the nodes that acknowledged later elements.
+    pub(super) later_writers: BTreeSet<Option<&'a str>>,
 }
 
 impl Key<'_> {
@@ -237,7 +241,7 @@ impl<'k, 'a> ReadIndex<'k, 'a> {
     }
 }
 
-/// The keys of a history whose workload has registers, collections or queues.
+/// The keys of a history whose workload has registers, collections or queues. Each element of a queue is a key.
 pub(crate) fn keys(history: &History) -> Vec<Key<'_>> {
     let model = history.header().model.as_deref().unwrap_or_default();
     let mut keys = Keys::default();
@@ -287,14 +291,17 @@ pub(crate) fn keys(history: &History) -> Vec<Key<'_>> {
             _ => drop(keys.opaque.insert(key)),
         }
     }
-    for (key, dequeues) in dequeues {
-        keys.dequeues(&key, &dequeues);
-    }
     let Keys { by_name, opaque } = keys;
-    let known = by_name.into_iter().filter(|(name, _)| !opaque.contains(name));
-    known
-        .filter_map(|(_, mut key)| key.resolve().then_some(key))
-        .collect()
+    let mut all = Vec::new();
+    for (name, mut key) in by_name.into_iter().filter(|(name, _)| !opaque.contains(name)) {
+        if key.resolve() {
+            match dequeues.get(&name) {
+                Some(dequeues) => all.extend(queue::elements(key.writes, dequeues)),
+                None => all.push(key),
+            }
+        }
+    }
+    all
 }
 
 #[derive(Default)]
@@ -334,45 +341,6 @@ impl<'a> Keys<'a> {
             as_of: NEVER,
             horizon: operation.invoked_at(),
         });
-    }
-
-    /// Treats each successful dequeue of a FIFO queue as a read that returns all elements that may have been dequeued
-    /// by then.
-    ///
-    /// That read misses any other element that was enqueued before the one that the dequeue returned. If the dequeue
-    /// found the queue empty, the read misses every other element.
-    fn dequeues(&mut self, key: &Value, dequeues: &[Operation<'a>]) {
-        let with_outcome = |outcome| {
-            dequeues
-                .iter()
-                .filter(move |dequeue| dequeue.outcome() == outcome)
-        };
-        let queue = self.by_name.entry(key.clone()).or_default();
-        // Collect in reverse, so that the first operation with each element stays.
-        let takers = with_outcome(Outcome::Ok).rev();
-        let taken_at = BTreeMap::from_iter(takers.map(|it| (it.output(), it.invoked_at())));
-        let writes = queue.writes.iter().rev();
-        let enqueued_at = BTreeMap::from_iter(writes.map(|it| (&it.value, it.operation.invoked_at())));
-        let mut taken = Vec::from_iter(queue.writes.iter().map(|it| taken_at.get(&it.value).copied()));
-        // Each indeterminate dequeue may have taken one of the acknowledged elements that were never returned.
-        let untaken = (taken.iter_mut().zip(&queue.writes))
-            .filter(|(at, write)| at.is_none() && write.acknowledged_at().is_some());
-        for ((at, _), dequeue) in untaken.zip(with_outcome(Outcome::Info)) {
-            *at = Some(dequeue.invoked_at());
-        }
-        for &dequeue in with_outcome(Outcome::Ok) {
-            let is_taken = |(_, at): &(_, &Option<Nanos>)| at.is_some() && **at < dequeue.completed_at();
-            let elements = queue.writes.iter().zip(&taken).filter(is_taken);
-            let enqueued_at = enqueued_at.get(&dequeue.output()).copied().unwrap_or(NEVER);
-            queue.reads.push(Read {
-                operation: dequeue,
-                value: Value::List(elements.map(|(write, _)| write.value.clone()).collect()),
-                replaces: false,
-                sources: HashSet::new(),
-                as_of: NEVER,
-                horizon: enqueued_at.min(dequeue.invoked_at()),
-            });
-        }
     }
 
     /// Takes the writes of a transaction, and its reads of keys that it had not written yet.

@@ -36,6 +36,8 @@ pub(super) struct Search<'a> {
     past: &'a [Entry],
     /// The rest of the budget.
     left: Duration,
+    /// How many runs are in progress.
+    running: u32,
     /// Whether to keep trying the workloads and scenarios that would repeat an earlier finding.
     repeats_findings: bool,
     /// Whether to choose only among the classic scenarios that are still owed.
@@ -51,6 +53,7 @@ impl<'a> Search<'a> {
             args,
             past,
             left,
+            running: 0,
             repeats_findings: false,
             only_classics: false,
             varies_settings: false,
@@ -91,12 +94,21 @@ impl<'a> Search<'a> {
         let slots = Vec::from_iter(items.iter().map(Item::slot));
         let order = schedule::order(&slots, |list| self.spent(list));
         let mut queue = Vec::from_iter(order.into_iter().map(|place| items[place].clone()));
-        // The user's scenarios go first. So do the other classic ones once time runs short, since a pass needs them.
-        let owed: Duration = queue.iter().filter(|it| it.is_owed()).map(|it| it.cost).sum();
-        let is_urgent = owed.mul_f64(RESERVE) >= self.left;
+        // The user's scenarios go first.
+        let is_urgent = self.are_classics_urgent(&queue);
         queue.sort_by_key(|it| !(it.is_owed() && (is_urgent || it.scenario.is_some_and(Scenario::is_own))));
         self.varies_settings = !queue.iter().any(Item::is_owed);
         (0..queue.len()).filter_map(move |place| self.run(&queue[place], &queue, &mut random))
+    }
+
+    /// Whether the classic scenarios must go before the lists' shares, because a pass needs them and time runs short.
+    /// They need not if `--budget` is too short for them in any case.
+    fn are_classics_urgent(&self, queue: &[Item<'_>]) -> bool {
+        let costs = queue.iter().filter(|it| it.is_owed()).map(|it| it.cost);
+        let shared = costs.clone().sum::<Duration>() / (self.running + 1);
+        let needed = shared.max(costs.max().unwrap_or_default());
+        let is_hopeless = self.args.budget.is_some() && shared > self.left.mul_f64(RESERVE);
+        needed.mul_f64(RESERVE) >= self.left && !is_hopeless
     }
 
     /// Whether no entry is still waiting for its first run.
@@ -120,7 +132,11 @@ impl<'a> Search<'a> {
         let assumed =
             (running.iter()).map(|(run, took)| Entry::assumed((*run).clone(), self.cost(run).max(*took)));
         let all = Vec::from_iter(self.past.iter().cloned().chain(assumed));
-        let search = Search { past: &all, ..*self };
+        let search = Search {
+            past: &all,
+            running: running.len() as u32,
+            ..*self
+        };
         let is_measuring = running.iter().any(|(it, _)| it.scenario == Scenario::first());
         let is_free = |run: &Experiment| {
             let is_timed = !run.is_calm() && run.scenario.row().list != Some(List::Storms);
