@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Seek;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use tokio::process::Command;
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, watch};
 
-use crate::record::folder::{Links, SLOT};
+use crate::config::RunSpec;
+use crate::record::folder::{Links, SLOT, in_memory};
 use crate::runner::DEADLINE;
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
@@ -162,31 +164,20 @@ impl Attempts {
         self.interrupted() && ran.verdict() != Verdict::Illegal
     }
 
-    /// Runs `workloads` with these arguments and the results directory `store`, which no other process may use
-    /// meanwhile. The run is killed if it takes longer than `bound`. Signals are forwarded, so that it can shut down
+    /// Runs `job` with the results directory `store`, which no other process may use
+    /// meanwhile. The run is killed at the job's timeout. Signals are forwarded, so that it can shut down
     /// cleanly. `said` is called with each line of its standard output.
     ///
     /// # Errors
     /// When the program cannot be started or waited for.
-    pub(crate) fn run(
-        &self,
-        arguments: &[String],
-        store: &Path,
-        bound: Duration,
-        said: impl FnMut(&str),
-    ) -> Result<Ran> {
-        let job = Job {
-            arguments: arguments.to_vec(),
-            timeout: bound,
-            ..Job::default()
-        };
+    pub(crate) fn run(&self, job: &Job, store: &Path, said: impl FnMut(&str)) -> Result<Ran> {
         let links = Links {
             store: store.to_owned(),
             slot: None,
         };
         Ok(self
             .runtime
-            .block_on(self.spawn(&job, &links)?.follow(said))?
+            .block_on(self.spawn(job, &links)?.follow(said))?
             .read(&links))
     }
 
@@ -196,8 +187,13 @@ impl Attempts {
         // Remove the links to an earlier run, so that it is not mistaken for this one.
         links.remove()?;
         let mut command = Command::new(&self.program);
+        command.args(&job.arguments).stdin(Stdio::null());
+        if let Some(spec) = &job.spec {
+            let mut file = in_memory(spec.to_line().as_bytes())?;
+            file.rewind()?;
+            command.arg(RunSpec::SUBCOMMAND).stdin(file);
+        }
         command
-            .args(&job.arguments)
             .arg("--store")
             .arg(&links.store)
             .env_remove(SLOT)
@@ -207,7 +203,6 @@ impl Attempts {
             // The nodes are already built, so the child must not build them again.
             .env_remove("CARGO")
             .envs(&self.env)
-            .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .process_group(0)
@@ -466,6 +461,14 @@ pub(super) mod tests {
 
     const BOUND: Duration = Duration::from_secs(100);
 
+    fn bounded(timeout: Duration) -> Job {
+        Job {
+            spec: Some(RunSpec::default()),
+            timeout,
+            ..Job::default()
+        }
+    }
+
     fn run_job(attempts: &Attempts, store: &Path, job: Job) -> Ran {
         let ran = Executor {
             attempts,
@@ -483,17 +486,17 @@ pub(super) mod tests {
     fn a_run_is_heard_and_its_results_are_read() {
         let folder = tempfile::tempdir().expect("a folder");
         let store = folder.path().join("store");
-        let script = r#"run=t/20261229T150452.728Z; mkdir -p $store/$run; ln -s $run $store/latest; echo "$1 begins"; echo oops >&2
+        let script = r#"run=t/20261229T150452.728Z; mkdir -p $store/$run; ln -s $run $store/latest; echo "$1 begins"; cat; echo oops >&2
             echo '{"sentence":"s","analysis":{"operations":3},"conduct":{"load_end_ns":1,"end_ns":2}}' >$store/$run/results.json
             exit 1"#;
         let attempts = program(folder.path(), script);
         let mut heard = Vec::new();
         let ran = attempts
-            .run(&["run".to_owned()], &store, BOUND, |line| {
+            .run(&bounded(BOUND), &store, |line| {
                 heard.push(line.to_owned());
             })
             .expect("it ran");
-        assert_eq!(heard, ["run begins"]);
+        assert_eq!(heard, ["run-spec begins", RunSpec::default().to_line().trim()]);
         assert_eq!((ran.code, ran.verdict()), (Some(1), Verdict::Illegal));
         assert_eq!(
             ran.folder,
@@ -501,7 +504,7 @@ pub(super) mod tests {
         );
         // An earlier run's results are not mistaken for this one's.
         let attempts = program(folder.path(), "echo no TUN here >&2; exit 255");
-        let ran = attempts.run(&[], &store, BOUND, |_| {}).expect("it ran");
+        let ran = attempts.run(&bounded(BOUND), &store, |_| {}).expect("it ran");
         assert_eq!(
             ran.verdict(),
             Verdict::Broken("exit code 255: no TUN here".into())
@@ -529,7 +532,7 @@ pub(super) mod tests {
     fn error_keeps_the_log_that_it_quotes() {
         let folder = tempfile::tempdir().expect("a folder");
         let script = r"printf 'note\nworkloads: n1 exited:\n    ImportError\n    bye\n' >&2; exit 255";
-        let ran = program(folder.path(), script).run(&[], folder.path(), BOUND, |_| {});
+        let ran = program(folder.path(), script).run(&bounded(BOUND), folder.path(), |_| {});
         assert_eq!(
             ran.expect("it ran").last_words,
             "workloads: n1 exited: | ImportError | bye"
@@ -572,7 +575,7 @@ pub(super) mod tests {
     fn a_run_that_hangs_is_killed() {
         let folder = tempfile::tempdir().expect("a folder");
         let attempts = program(folder.path(), "sleep 1000");
-        let ran = attempts.run(&[], folder.path(), Duration::from_millis(300), |_| {});
+        let ran = attempts.run(&bounded(Duration::from_millis(300)), folder.path(), |_| {});
         let ran = ran.expect("it ran");
         assert!(matches!(ran.verdict(), Verdict::Broken(_)), "{ran:?}");
         assert!(!attempts.interrupted());

@@ -6,13 +6,16 @@ use std::time::Duration;
 use clap::Args;
 
 use super::stop::Stop;
+use crate::config::RunSpec;
 
 /// A run to start.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Job {
     /// Its name beside the progress spinner.
     pub(crate) label: String,
-    /// The arguments of `workloads`, without `--store`.
+    /// The run, which the child reads from its standard input.
+    pub(crate) spec: Option<RunSpec>,
+    /// For a job without a spec, such as `crash`: the arguments of `workloads`, without `--store`.
     pub(crate) arguments: Vec<String>,
     /// How much of the budget must be left for it to start.
     pub(crate) estimate: Duration,

@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::{Ending, Ran, Results, Verdict};
-use crate::config::Settings;
+use crate::config::RunSpec;
 use crate::verdict::Grade;
 
 /// A finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Trial {
-    /// The arguments of `workloads`, which identify the run.
-    pub arguments: Vec<String>,
+    /// The digest of its spec, which identifies the run. Empty in the journals of releases up to 0.6.
+    #[serde(default)]
+    pub digest: String,
     /// The seed.
     pub seed: u64,
     /// The run's verdict.
@@ -38,7 +39,7 @@ pub(crate) struct Trial {
 
 impl Trial {
     /// The record of a finished run whose results directory is `store`.
-    pub(crate) fn of(config: &Settings, ran: Ran, store: &Path) -> Self {
+    pub(crate) fn of(spec: &RunSpec, ran: Ran, store: &Path) -> Self {
         let results = ran.results.as_ref();
         let known = results
             .filter(|it| it.has_only_known_bugs())
@@ -48,8 +49,8 @@ impl Trial {
             .filter(|all| all.first().is_some_and(|it| it.known.is_some()))
             .and_then(|all| all.iter().find(|it| it.known.is_none()));
         Self {
-            arguments: config.arguments(),
-            seed: config.seed,
+            digest: spec.digest(),
+            seed: spec.seed,
             anomaly: behind_known
                 .map(|it| it.signature.what.clone())
                 .or(ran.anomaly())
@@ -59,7 +60,7 @@ impl Trial {
             load_s: results.map_or(0.0, Results::lasted),
             operations: results.map_or(0, Results::operations),
             wall_s: ran.took.as_secs_f64(),
-            again: config.again(),
+            again: spec.again(),
             folder: (ran.folder).and_then(|folder| folder.strip_prefix(store).map(Path::to_owned).ok()),
         }
     }
@@ -190,7 +191,7 @@ pub(super) mod tests {
     /// A trial with this verdict.
     pub(crate) fn trial(seed: u64, verdict: Verdict) -> Trial {
         Trial {
-            arguments: vec!["run".into(), "--seed".into(), seed.to_string()],
+            digest: seed.to_string(),
             seed,
             anomaly: (verdict == Verdict::Illegal).then(|| "stale-read".to_owned()),
             verdict,

@@ -9,7 +9,7 @@ use clap_complete::Shell;
 
 use super::ci::{AnnotateArgs, BundleArgs};
 use super::export::ExportArgs;
-use super::flags::{DoctorFlags, Flags, Parsed};
+use super::flags::{DoctorFlags, Parsed, run_spec};
 use super::hunt::HuntFlags;
 use super::init::InitArgs;
 use super::jobs;
@@ -21,7 +21,7 @@ use crate::campaign::replay::ReplayArgs;
 use crate::campaign::soak::SoakArgs;
 use crate::client::embedded::HostArgs;
 use crate::cluster::kubernetes::IN_POD;
-use crate::config::{RunArgs, duration, latest};
+use crate::config::{RunSpec, duration, latest};
 use crate::crash::CrashArgs;
 use crate::serve::ServeArgs;
 use crate::system::embedded;
@@ -67,7 +67,7 @@ Examples:
   workloads run --system ./mine.toml --cluster compose --compose-file compose.yml
   workloads run --system ./mine.toml --cluster kubernetes --namespace test --selector app=mine
   workloads run --plan store/latest/plan.json")]
-    Run(Parsed<RunArgs>),
+    Run(RunSpec),
     /// Start a cluster for manual testing, print its addresses and leave it running
     Up(UpArgs),
     /// Stop the cluster that `up` started
@@ -96,7 +96,7 @@ Examples:
         #[command(flatten)]
         jobs: Jobs,
         #[command(flatten)]
-        flags: Parsed<SoakArgs>,
+        flags: SoakArgs,
     },
     /// Run every combination of systems, workloads and faults, and print a table
     ///
@@ -110,7 +110,7 @@ Examples:
         #[command(flatten)]
         jobs: Jobs,
         #[command(flatten)]
-        flags: Parsed<MatrixArgs>,
+        flags: MatrixArgs,
     },
     /// Find out by experiment which faults and files a finding needs, and shrink its run
     ///
@@ -215,7 +215,10 @@ Examples:
     InGuest,
     /// The process that starts the controls of a run
     #[command(hide = true, name = crate::runner::control::HELPER)]
-    Control { arguments: Vec<String> },
+    Control,
+    /// A run that another command has started, with its spec on the standard input
+    #[command(hide = true, name = RunSpec::SUBCOMMAND)]
+    RunSpec(StoreArgs),
     /// The process that passes requests to the program of an embedded store
     #[command(hide = true, name = embedded::HOST)]
     EmbeddedHost(HostArgs),
@@ -234,7 +237,7 @@ Examples:
     },
 }
 
-/// Flags of `down` and `status`.
+/// Flags of the commands that take only the results directory.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct StoreArgs {
     /// Results directory
@@ -256,11 +259,18 @@ pub(crate) struct AnalyzeArgs {
 impl Command {
     /// Extracts the command from `matches`, which [`interface`] has produced. Without a subcommand, it is `run`.
     pub(super) fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        if matches.subcommand().is_some() {
-            Self::from_arg_matches(matches)
-        } else {
-            Parsed::from_arg_matches(matches).map(Self::Run)
+        let Some((_, flags)) = matches.subcommand() else {
+            return run_spec(matches).map(Self::Run);
+        };
+        let mut command = Self::from_arg_matches(matches)?;
+        // Clap's derive cannot tell which flags were omitted.
+        match &mut command {
+            Self::Run(spec) => *spec = run_spec(flags)?,
+            Self::Soak { flags: args, .. } => args.many.run = run_spec(flags)?,
+            Self::Matrix { flags: args, .. } => args.many.run = run_spec(flags)?,
+            _ => {}
         }
+        Ok(command)
     }
 
     /// Parses a command line, the program's name included.
@@ -273,7 +283,7 @@ impl Command {
 
 /// The program without its commands. It takes the flags of `run`.
 fn program() -> clap::Command {
-    RunArgs::declare(clap::Command::new("workloads"))
+    RunSpec::augment_args(clap::Command::new("workloads"))
         .version(env!("CARGO_PKG_VERSION"))
         .args_conflicts_with_subcommands(true)
         .override_help(HELP)
@@ -456,6 +466,6 @@ mod tests {
     #[test]
     fn run_is_what_nothing_means() {
         let command = Command::parse(["workloads", "--seed", "4"]).expect("valid");
-        assert!(matches!(command, Command::Run(Parsed(run)) if run.seed == Some(4)));
+        assert!(matches!(command, Command::Run(run) if run.seed == 4));
     }
 }

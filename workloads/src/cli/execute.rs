@@ -18,8 +18,7 @@ use crate::campaign::reduce::Failing;
 use crate::campaign::replay::Replay;
 use crate::campaign::{control, soak};
 use crate::client::embedded;
-use crate::cluster::kubernetes::Order;
-use crate::config::{RunArgs, Settings};
+use crate::config::{RunSpec, Settings};
 use crate::crash::Crash;
 use crate::record::owned::InTheWay;
 use crate::system::System;
@@ -105,16 +104,16 @@ fn execute(command: Command) -> Result<u8, Failure> {
     match command {
         Command::Init(args) => init::write(&args).map(success).map_err(Input),
         Command::Doctor(Parsed(flags)) => examine(&flags),
-        Command::Run(Parsed(flags)) => run(&flags, None),
+        Command::Run(spec) => run(configure(&spec)?),
+        Command::RunSpec(args) => run(configure(&RunSpec {
+            store: args.store,
+            ..RunSpec::receive().map_err(Input)?
+        })?),
         Command::Hunt(Parsed(flags)) => flags.configure().map_err(Input)?.run().map_err(Failure::of_run),
-        Command::Soak {
-            flags: Parsed(args),
-            jobs,
-        } => soak::repeat(configure(&args.many.run)?, &args, jobs).map_err(Failure::of_run),
-        Command::Matrix {
-            flags: Parsed(args),
-            jobs,
-        } => {
+        Command::Soak { flags: args, jobs } => {
+            soak::repeat(configure(&args.many.run)?, &args, jobs).map_err(Failure::of_run)
+        }
+        Command::Matrix { flags: args, jobs } => {
             let matrix = Matrix::new(&args).map_err(Input)?;
             matrix.run(&args, jobs).map_err(Failure::of_run)
         }
@@ -145,7 +144,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Completion { shell } => Ok(print(completion::script(shell))),
         Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),
         Command::EmbeddedRelay { address } => embedded::relay(address).map(success).map_err(Harness),
-        Command::Control { arguments } => control::serve(&arguments).map(success).map_err(Harness),
+        Command::Control => control::serve().map(success).map_err(Harness),
         Command::InPod => in_pod().map(success).map_err(Input),
         Command::InGuest => crate::simulation::init::serve().map(success).map_err(Input),
         Command::JobPod { words } => {
@@ -180,22 +179,19 @@ fn find(system: &str) -> Result<System, Failure> {
     System::find(system).map_err(|error| Failure::Input(error.into()))
 }
 
-fn configure(args: &RunArgs) -> Result<Settings, Failure> {
-    Settings::new(args).map_err(Failure::Input)
+fn configure(spec: &RunSpec) -> Result<Settings, Failure> {
+    Settings::new(spec).map_err(Failure::Input)
 }
 
-/// Performs one run. In a pod, `order` is what its launcher sent.
-fn run(flags: &RunArgs, order: Option<&Order>) -> Result<u8, Failure> {
-    let mut config = configure(flags)?;
-    if let Some(order) = order {
-        in_pod::restore_names(&mut config, order);
-    }
-    runner::control::run(&config, flags.no_control).map_err(Failure::of_run)
+fn run(mut config: Settings) -> Result<u8, Failure> {
+    // The stored spec, and the command that repeats the run, do not skip the control.
+    let skips_control = std::mem::take(&mut config.no_control);
+    runner::control::run(&config, skips_control).map_err(Failure::of_run)
 }
 
 /// Performs the run of a pod. Returns only if the launcher's order cannot be read.
 pub(super) fn in_pod() -> anyhow::Result<()> {
-    in_pod::serve(|flags, order| run(flags, Some(order)).map(drop).map_err(Failure::into_error))
+    in_pod::serve(|config| run(config).map(drop).map_err(Failure::into_error))
 }
 
 fn examine(DoctorFlags { args, placement }: &DoctorFlags) -> Result<u8, Failure> {

@@ -1,15 +1,13 @@
 //! Flags that several commands have in addition to their own: the options of a run, and where its cluster is.
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::{ArgMatches, Args, FromArgMatches, ValueEnum};
 use nemesis::backend::kubernetes::PodFlags;
 
 use super::doctor::DoctorArgs;
 use super::jobs;
-use crate::campaign::matrix::MatrixArgs;
-use crate::campaign::soak::SoakArgs;
 use crate::cluster::Isolation;
-use crate::config::{Placement, RunArgs};
+use crate::config::{ClusterName, Placement, RunSpec};
 
 /// The flags of a command, read by a function that sees all of them together. Clap's derive cannot express this.
 pub(super) trait Flags: Sized {
@@ -45,49 +43,17 @@ impl<F: Flags> Args for Parsed<F> {
     }
 }
 
-impl Flags for RunArgs {
-    fn declare(command: clap::Command) -> clap::Command {
-        Self::augment_args(command)
+/// Reads the flags of `run`, and those of `--on kubernetes` if the command has them.
+pub(super) fn run_spec(matches: &ArgMatches) -> Result<RunSpec, clap::Error> {
+    let mut spec = RunSpec::read(matches)?;
+    spec.jobs = jobs::options(matches)?;
+    if spec.jobs.is_some() {
+        // With `--on kubernetes`, the pod flags describe the Job, so they must not apply to each run's cluster.
+        spec.placement.pods = PodFlags::default();
+        // What this machine allows says nothing about the pods.
+        spec.cluster_name.get_or_insert(ClusterName::Lab);
     }
-
-    fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut args = Self {
-            placement: placement(matches)?,
-            jobs: jobs::options(matches)?,
-            ..Self::read(matches)?
-        };
-        if args.jobs.is_some() {
-            // With `--on kubernetes`, the pod flags describe the Job, so they must not apply to each run's cluster.
-            args.placement.pods = PodFlags::default();
-            // What this machine allows says nothing about the pods.
-            args.placement.isolation.get_or_insert(Isolation::Lab);
-        }
-        Ok(args)
-    }
-}
-
-impl Flags for SoakArgs {
-    fn declare(command: clap::Command) -> clap::Command {
-        Self::augment_args(command)
-    }
-
-    fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut args = Self::from_arg_matches(matches)?;
-        args.many.run = Flags::read(matches)?;
-        Ok(args)
-    }
-}
-
-impl Flags for MatrixArgs {
-    fn declare(command: clap::Command) -> clap::Command {
-        Self::augment_args(command)
-    }
-
-    fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut args = Self::from_arg_matches(matches)?;
-        args.many.run = Flags::read(matches)?;
-        Ok(args)
-    }
+    Ok(spec)
 }
 
 /// The flags of `doctor`, with those that name a cluster of the user's own.
@@ -116,7 +82,16 @@ impl Flags for DoctorFlags {
     fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut args = DoctorArgs::from_arg_matches(matches)?;
         args.picks_nodes = matches.value_source("nodes") == Some(ValueSource::DefaultValue);
-        let placement = placement(matches)?;
+        let mut placement = Placement::from_arg_matches(matches)?;
+        let cluster = matches.get_one::<String>("cluster");
+        placement.isolation = cluster.and_then(|name| Isolation::from_str(name, false).ok());
+        placement.expected_nodes = (placement.is_own() && !args.picks_nodes).then_some(args.nodes.into());
+        if placement.pods.selector.is_some() {
+            return Err(clap::Error::raw(
+                clap::error::ErrorKind::MissingRequiredArgument,
+                "to test pods, give `run` all of --cluster kubernetes, --namespace NS and --selector LABELS",
+            ));
+        }
         if args.simulate && (placement.is_own() || placement.isolation == Some(Isolation::Loopback)) {
             let message = "--simulate runs local processes: remove --cluster, --compose-file and --endpoints";
             return Err(clap::Error::raw(
@@ -126,25 +101,4 @@ impl Flags for DoctorFlags {
         }
         Ok(Self { args, placement })
     }
-}
-
-/// The [`Placement`] of a command that also has `--nodes`.
-pub(super) fn placement(matches: &ArgMatches) -> Result<Placement, clap::Error> {
-    let mut placement = Placement::read(matches)?;
-    // Read the raw value, because `ClusterKind` has one variant for both Kubernetes and Docker.
-    let names_kubernetes = matches
-        .get_raw("cluster")
-        .is_some_and(|mut words| words.any(|word| word == "kubernetes"));
-    if names_kubernetes != placement.pods.selector.is_some() {
-        let message =
-            "to test pods, give `run` all of --cluster kubernetes, --namespace NS and --selector LABELS";
-        return Err(clap::Error::raw(
-            clap::error::ErrorKind::MissingRequiredArgument,
-            message,
-        ));
-    }
-    if placement.is_own() && matches.value_source("nodes") == Some(ValueSource::CommandLine) {
-        placement.expected_nodes = matches.get_one("nodes").copied();
-    }
-    Ok(placement)
 }

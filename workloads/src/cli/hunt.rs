@@ -1,24 +1,29 @@
 //! The command line of `hunt`: its own flags, and those of `run`, which pin a dimension of the search.
 
-use std::path::PathBuf;
-
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
 
 use super::{flags, jobs};
-use crate::campaign::hunt::{Flags, Hunt, HuntArgs, Pods};
-use crate::config::RunArgs;
+use crate::campaign::hunt::{Hunt, HuntArgs, Pods};
+use crate::config::{Flag, RunSpec};
 
 /// The flags of `run` that the search must set itself.
-const RESERVED: [&str; 7] = [
-    "plan",
-    "scenario",
-    "ops",
-    "at_once",
+const RESERVED: [&str; 5] = ["plan", "scenario", "ops", "at_once", "discard_data"];
+/// The flags of `run` in whose place `hunt` has its own.
+const REPLACED: [&str; 2] = ["seed", "keep_going"];
+/// The flags that a pod's hunt does not get as they were typed: they describe the Job, or differ in each pod.
+const NOT_FOR_PODS: [&str; 10] = [
+    "image",
+    "namespace",
+    "context",
+    "yes",
     "seed",
-    "keep_going",
-    "discard_data",
+    "out",
+    "fresh",
+    "store",
+    "system",
+    "cluster",
 ];
 /// The flags that select the system and the results directory; the search never varies them.
 const GENERAL: [&str; 3] = ["system", "bug", "store"];
@@ -36,12 +41,12 @@ const VARIED: [&str; 10] = [
     "timeout",
 ];
 
-/// The flags of `run` that `hunt` accepts.
+/// The flags of `run` in the command line of `hunt`. The reserved ones are hidden, and refused.
 fn run_flags() -> Vec<Arg> {
-    let run = RunArgs::augment_args(clap::Command::new("run").next_display_order(100));
+    let run = RunSpec::augment_args(clap::Command::new("run").next_display_order(100));
     let accepted = run
         .get_arguments()
-        .filter(|flag| !RESERVED.contains(&flag.get_id().as_str()));
+        .filter(|flag| !REPLACED.contains(&flag.get_id().as_str()));
     let adapt = |flag: &Arg| {
         let (id, flag) = (flag.get_id().as_str(), flag.clone());
         let flag = match id {
@@ -49,6 +54,7 @@ fn run_flags() -> Vec<Arg> {
                 flag.help("Comma-separated faults to choose from, or `none`. Default: all that apply")
             }
             "time_limit" => flag.help("Duration of each run's load"),
+            _ if RESERVED.contains(&id) => flag.hide(true),
             _ => flag,
         };
         flag.hide_default_value(VARIED.contains(&id)).help_heading(
@@ -58,7 +64,7 @@ fn run_flags() -> Vec<Arg> {
     accepted.map(adapt).collect()
 }
 
-/// The flags of `hunt`. It passes those of `run` on as they were typed, so it keeps the matches.
+/// The flags of `hunt`. It passes them on to its pods as they were typed, so it keeps the matches.
 #[derive(Debug)]
 pub(crate) struct HuntFlags(ArgMatches);
 
@@ -81,46 +87,46 @@ impl HuntFlags {
         let matches = &self.0;
         let refused = |error| anyhow!(super::one_line(&error));
         let args = HuntArgs::from_arg_matches(matches).map_err(refused)?;
-        let store = matches
-            .get_one::<PathBuf>("store")
-            .expect("it has a default")
-            .clone();
-        flags::placement(matches).map_err(refused)?;
-        let mut pins = typed(matches, &run_flags());
-        let Some(options) = jobs::options(matches).map_err(refused)? else {
-            return Hunt::new(args, &pins, store);
-        };
-        // The listed flags are not passed on to the pods: they describe the Job, or differ in each pod.
-        let is_passed_on =
-            |name: &str| !["image", "namespace", "context", "yes", "seed", "out", "fresh"].contains(&name);
-        pins.retain(|name, _| is_passed_on(name));
-        let all = HuntArgs::augment_args(clap::Command::new("hunt")).args(run_flags());
-        let all: Vec<Arg> = all.get_arguments().cloned().collect();
-        let mut flags = typed(matches, &all);
-        // A pod that forbids the lab must fail, and not test less.
-        for flags in [&mut pins, &mut flags] {
-            flags.entry("cluster".to_owned()).or_insert("lab".to_owned());
+        if let Some(id) = RESERVED.into_iter().find(|id| is_typed(matches, id)) {
+            bail!(
+                "a hunt chooses --{} itself: remove it, or use `run`",
+                id.replace('_', "-")
+            );
         }
-        let flags = flags.into_iter().filter(|(name, _)| is_passed_on(name));
-        let words = flags.flat_map(|(name, value)| [format!("--{name}"), value]);
-        let flags = words.filter(|word| !word.is_empty()).collect();
-        let mut hunt = Hunt::new(args, &pins, store)?;
-        hunt.pods = Some(Pods { options, flags });
-        Ok(hunt)
+        let mut pins = flags::run_spec(matches).map_err(refused)?;
+        // These two were read from the flags of the hunt.
+        pins.give(Flag::Seed).keep_going = false;
+        let pods = pins.jobs.take().map(|options| Pods {
+            options,
+            flags: flags_for_pods(matches),
+        });
+        Hunt::new(args, &pins, pods)
     }
 }
 
-/// The `flags` that were given on the command line, with their raw values.
-fn typed(matches: &ArgMatches, flags: &[Arg]) -> Flags {
-    let value = |flag: &Arg| {
-        let id = flag.get_id().as_str();
-        if id == "store" || matches.value_source(id) != Some(ValueSource::CommandLine) {
+fn is_typed(matches: &ArgMatches, id: &str) -> bool {
+    matches.value_source(id) == Some(ValueSource::CommandLine)
+}
+
+/// The words of the command line that each pod's hunt gets.
+fn flags_for_pods(matches: &ArgMatches) -> Vec<String> {
+    let hunt = HuntArgs::augment_args(clap::Command::new("hunt")).args(run_flags());
+    let word = |flag: &Arg| {
+        let (id, name) = (flag.get_id().as_str(), flag.get_long()?);
+        if NOT_FOR_PODS.contains(&id) || !is_typed(matches, id) {
             return None;
         }
-        let values = matches.get_raw(id)?.filter(|_| flag.get_action().takes_values());
-        let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
+        let values = Vec::from_iter(matches.get_raw(id)?.map(|value| value.to_string_lossy()));
         let delimiter = flag.get_value_delimiter().unwrap_or(',').to_string();
-        Some((flag.get_long()?.to_owned(), values.join(&delimiter)))
+        Some(match flag.get_action().takes_values() {
+            true => format!("--{name}={}", values.join(&delimiter)),
+            false => format!("--{name}"),
+        })
     };
-    flags.iter().filter_map(value).collect()
+    // A pod that forbids the lab must fail, and not test less.
+    let cluster = matches
+        .get_raw("cluster")
+        .and_then(|mut values| values.next()?.to_str());
+    let cluster = format!("--cluster={}", cluster.unwrap_or("lab"));
+    hunt.get_arguments().filter_map(word).chain([cluster]).collect()
 }

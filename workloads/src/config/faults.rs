@@ -16,7 +16,7 @@ use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
 use super::hold::Hold;
 use super::triggers::holds_fsyncs;
-use super::{ClusterKind, RunArgs, Settings};
+use super::{ClusterKind, Settings};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
@@ -113,16 +113,6 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, F
     Ok((path, plan))
 }
 
-/// The default faults for this run, and the reasons for those that are skipped.
-pub(super) fn usual(
-    workload: AnyWorkload,
-    args: &RunArgs,
-    system: &System,
-    spec: &ClusterSpec,
-) -> (Vec<String>, Vec<LeftOut>) {
-    standard_set(workload, args.cluster, args.nodes.into(), system, spec)
-}
-
 impl Settings {
     /// Each name in `--nemesis`, with the faults that it stands for. Empty for the standard set, even if it is spelled out,
     /// as it is for the runs of a campaign.
@@ -131,7 +121,7 @@ impl Settings {
             return Ok(Vec::new());
         }
         let (system, nodes) = (&self.system, self.nodes);
-        let spec = self.placement.spec(self.cluster, self.net, system)?;
+        let spec = self.cluster_spec()?;
         if self.nemesis == standard_set(self.workload, self.cluster, nodes, system, &spec).0 {
             return Ok(Vec::new());
         }
@@ -148,7 +138,8 @@ impl Settings {
     }
 }
 
-fn standard_set(
+/// The default faults for a run, and the reasons for those that are skipped.
+pub(super) fn standard_set(
     workload: AnyWorkload,
     cluster: ClusterKind,
     nodes: usize,

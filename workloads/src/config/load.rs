@@ -2,7 +2,9 @@
 
 use anyhow::Result;
 
-use super::{Settings, joined, simulates_disk};
+use super::spec::text::Text;
+use super::{Settings, simulates_disk};
+use crate::generator::Pace;
 use crate::record::traffic::Keep;
 use crate::system::is_write;
 use crate::system::vary::{VALUE_SIZE, can_pad};
@@ -59,13 +61,13 @@ impl Settings {
             );
         }
         let load = weigh(load, &self.weights, self.seed ^ WEIGHTS_STREAM)
-            .map_err(flawed("--weights", joined(&self.weights)))?;
+            .map_err(flawed("--weights", self.weights.to_text()))?;
         let load = reserve(load, &self.reserve, self.concurrency)
-            .map_err(flawed("--reserve", joined(&self.reserve)))?;
+            .map_err(flawed("--reserve", self.reserve.to_text()))?;
         let load = self
             .timing()
             .in_bursts(wrap(load), self.bursts)
-            .map_err(flawed("--phases", joined(&self.phases)))?;
+            .map_err(flawed("--phases", self.phases.to_text()))?;
         if self.own.is_none() && !load.shares().iter().any(|(f, _)| is_write(f)) {
             return Err(
                 "the clients would only read or remove data, which tests nothing: include a write operation"
@@ -113,7 +115,7 @@ impl Settings {
             operations: self.ops,
             rate: self.rate,
             phases: self.phases.clone(),
-            pace: self.pace,
+            pace: if self.open_loop { Pace::Open } else { Pace::Closed },
             arrivals: self.arrivals,
             seed: self.seed ^ ARRIVALS_STREAM,
         }

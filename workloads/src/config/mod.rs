@@ -1,6 +1,5 @@
-//! The validated settings of a run.
+//! The description of a run ([`RunSpec`]), and what follows from it and the system file ([`Settings`]).
 
-mod args;
 mod display;
 mod exercise;
 mod faults;
@@ -10,12 +9,14 @@ mod load;
 mod omitted;
 mod scenario;
 pub(crate) mod schedule;
+mod spec;
 pub(crate) mod storm;
 #[cfg(test)]
 mod tests;
 pub(crate) mod triggers;
 mod validate;
 
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,19 +25,12 @@ use anyhow::{Result, bail};
 use nemesis::{FaultPlan, FaultSpec};
 
 use crate::cluster::kubernetes::Link;
-use crate::cluster::{LabNetwork, Provisioner};
+use crate::cluster::{ClusterSpec, LabNetwork, Provisioner};
 use crate::finding::KnownBug;
-use crate::generator::{Arrivals, KeyChoice, Pace};
-use crate::record::traffic::Keep;
 use crate::simulation::Simulation;
 use crate::system::{DurationRange, System};
-use crate::workload::{AnyWorkload, OwnWorkload, Phase, Reserved, Weighed};
+use crate::workload::OwnWorkload;
 
-pub(crate) use args::jobs::{JobOptions, Privilege, require_lab};
-pub(crate) use args::placement::Placement;
-pub(crate) use args::{ClusterKind, RunArgs};
-pub(crate) use args::{duration, latest, workload};
-pub(crate) use display::command_on;
 pub(crate) use exercise::rebuilds;
 pub use faults::DEFAULT_FAULTS;
 pub(crate) use faults::is_fault;
@@ -45,108 +39,53 @@ pub(crate) use faults::{
     simulates_disk,
 };
 pub(crate) use fit::{prefers_write_once, unsupported_by};
-pub(crate) use omitted::SHAPING_FLAGS;
+pub(crate) use spec::flags::command_on;
+pub(crate) use spec::jobs::{JobOptions, Privilege, require_lab};
+pub(crate) use spec::placement::Placement;
+pub(crate) use spec::{
+    ClusterKind, ClusterName, Flag, LONGEST_LOAD, RunSpec, duration, latest, text, workload,
+};
 
-/// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
-pub(crate) const LONGEST_LOAD: Duration = Duration::from_secs(300);
 /// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
-/// All settings of a run: its flags, with defaults from the system file. Written to `test.toml`.
+/// A run that has been checked against its system file. It dereferences to its spec.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// The system as the user named it: a built-in name or a path.
-    pub(crate) system_name: String,
+    /// The spec with a value for each omitted flag, so that it gives the same run on any machine.
+    pub(crate) spec: RunSpec,
     pub(crate) system: System,
-    pub(crate) workload: AnyWorkload,
     /// The program of the workload, if the system file defines it.
     pub(crate) own: Option<Arc<OwnWorkload>>,
-    /// The file whose requests and faults the workload `exercise` repeats.
-    pub(crate) script: Option<PathBuf>,
-    /// The consistency model to check, if the flag or the file names one.
-    pub(crate) consistency: Option<String>,
-    /// The planted bug.
-    pub(crate) bug: Option<String>,
-    pub(crate) seed: u64,
-
-    /// The names of the selected faults, families and presets.
-    pub(crate) nemesis: Vec<String>,
-    /// The faults that those names stand for. Each family is injected once before any is repeated.
+    /// The faults that the names in `nemesis` stand for. Each family is injected once before any is repeated.
     pub(crate) families: Vec<Vec<FaultSpec>>,
     /// The faults that this run cannot inject.
     pub(crate) left_out: Vec<LeftOut>,
     /// A given plan and its file; otherwise faults are drawn from the seed.
     pub(crate) plan: Option<(PathBuf, FaultPlan)>,
-    /// The most faults that are active at once.
-    pub(crate) at_once: usize,
-    pub(crate) fault_duration: Option<DurationRange>,
-    pub(crate) recovery: Option<DurationRange>,
-
     pub(crate) cluster: ClusterKind,
-    /// The user's own cluster, if the run uses one.
-    pub(crate) placement: Placement,
-    /// The lab's kind of network.
-    pub(crate) net: nemesis::backend::lab::Net,
-    pub(crate) nodes: usize,
-    /// The flags of `--on kubernetes`, if a campaign was given them.
-    pub(crate) jobs: Option<JobOptions>,
     /// Set if the run takes place in a guest.
     pub(crate) simulation: Option<Simulation>,
+}
 
-    /// The usual length of the load.
-    pub(crate) time_limit: Duration,
-    /// Whether `--time-limit` was omitted, so that the load may last longer.
-    pub(crate) open_ended: bool,
-    pub(crate) extend_to: Option<Duration>,
-    /// The keys are read through every node in each gap between a plan's faults that is at least this long.
-    pub(crate) check_gap: Option<Duration>,
-    /// The value of `--quiet-period`: how long the clients send only reads after the nodes have recovered from a fault.
-    pub(crate) quiet_period: Option<Duration>,
-    /// The value of `--functions`.
-    pub(crate) functions: Option<String>,
-    /// The number of operations after which the load ends early.
-    pub(crate) ops: Option<u64>,
-    /// Operations a second, unless there are `phases`.
-    pub(crate) rate: f64,
-    pub(crate) phases: Vec<Phase>,
-    pub(crate) pace: Pace,
-    pub(crate) arrivals: Arrivals,
-    /// The size of the largest random burst. If it is 1, `arrivals` applies.
-    pub(crate) bursts: u32,
-    /// The number of clients.
-    pub(crate) concurrency: usize,
-    pub(crate) reserve: Vec<Reserved>,
-    pub(crate) weights: Vec<Weighed>,
-    /// The number of keys in use at any time.
-    pub(crate) keys: usize,
-    pub(crate) key_choice: KeyChoice,
-    pub(crate) operations_per_key: u32,
-    /// The timeout of a request.
-    pub(crate) timeout: Duration,
+impl Deref for Settings {
+    type Target = RunSpec;
 
-    /// Whether the load continues after a violation.
-    pub(crate) keep_going: bool,
-    /// Whether the wait for background work ends as soon as the system is idle.
-    pub(crate) short_wait: bool,
-    /// The values of `--known-bug`.
-    pub(crate) known_bug: Vec<KnownBug>,
-    /// The checker's time limit.
-    pub(crate) check_limit: Duration,
-    /// The results directory.
-    pub(crate) store: PathBuf,
-    pub(crate) discard_data: bool,
-    /// Whether the run is the control of a stall.
-    pub(crate) is_stall_control: bool,
-    /// The value of `--capture`.
-    pub(crate) capture: Option<Keep>,
-    /// Whether `--trace-writes` was given. See [`Self::traces_writes`].
-    pub(crate) trace_writes: bool,
+    fn deref(&self) -> &RunSpec {
+        &self.spec
+    }
+}
+
+impl DerefMut for Settings {
+    fn deref_mut(&mut self) -> &mut RunSpec {
+        &mut self.spec
+    }
 }
 
 impl Settings {
-    /// Reads the system file and checks the flags. Draws a seed if none was given.
-    pub(crate) fn new(args: &RunArgs) -> Result<Self> {
-        Self::for_system(System::find(&args.system)?, args)
+    /// Reads the system file and checks the spec. Draws a seed if none was given.
+    pub(crate) fn new(spec: &RunSpec) -> Result<Self> {
+        Self::for_system(System::find(&spec.system_name)?, spec)
     }
 
     /// Whether the user has specified which operations to send, or how many. If so, the run adds no extra reads between
@@ -155,16 +94,15 @@ impl Settings {
         self.ops.is_some() || !self.weights.is_empty() || !self.reserve.is_empty()
     }
 
-    /// The rate of the slowest phase, or the overall rate if the load has no phases.
-    pub(crate) fn slowest_rate(&self) -> f64 {
-        let rates = self.phases.iter().map(|phase| phase.rate);
-        rates.reduce(f64::min).unwrap_or(self.rate)
-    }
-
     /// The recovery limit at the start of a run. The run raises it if the system turns out to be slow.
     pub(crate) fn least_recovery_limit(&self) -> Duration {
         let given = self.recovery.and_then(|range| range.max);
         given.unwrap_or(RECOVERY_LIMIT.max(self.system.ready_within()))
+    }
+
+    /// Where the nodes come from. Reads the compose file, or connects to the endpoints.
+    pub(crate) fn cluster_spec(&self) -> Result<ClusterSpec> {
+        self.placement.spec(self.cluster, self.net, &self.system)
     }
 
     /// The provisioner that starts the cluster.
@@ -175,8 +113,8 @@ impl Settings {
         if pods.selector.is_some() && !pods.yes && !self.families.is_empty() && Link::get().is_none() {
             bail!("a campaign cannot ask before it injects faults into pods: add --yes");
         }
-        let spec = self.placement.spec(self.cluster, self.net, &self.system)?;
-        spec.provisioner(&self.system, self.bug.as_deref())
+        self.cluster_spec()?
+            .provisioner(&self.system, self.bug.as_deref())
     }
 
     /// The accepted bugs of the flags and of the system file.
@@ -191,19 +129,7 @@ impl Settings {
 
     /// The longest that the load may last.
     pub(crate) fn longest_load(&self) -> Duration {
-        if self.open_ended && !self.families.is_empty() {
-            self.time_limit.max(self.extend_to.unwrap_or(LONGEST_LOAD))
-        } else {
-            self.time_limit
-        }
-    }
-
-    /// The longest that the load can take in real time, including any recovery limit that the user has set. Callers use
-    /// it to decide when a run has hung. A simulated run enforces its own limits, so its bound is deliberately
-    /// generous.
-    pub(crate) fn longest_real_load(&self) -> Duration {
-        let recovery = self.recovery.and_then(|range| range.max).unwrap_or_default();
-        (self.longest_load() + recovery) * if self.simulation.is_some() { 100 } else { 1 }
+        self.load_limit(!self.families.is_empty())
     }
 
     /// The longest that a fault waits for a failover.
@@ -262,17 +188,11 @@ impl Settings {
     }
 }
 
-/// Joins the values of a list flag with commas.
-fn joined(words: &[impl ToString]) -> String {
-    let words: Vec<String> = words.iter().map(ToString::to_string).collect();
-    words.join(",")
-}
-
 #[cfg(test)]
 impl Settings {
     /// The settings of `workloads run` with these flags.
     pub(crate) fn typed(flags: &str) -> Result<Self> {
-        Self::new(&RunArgs::parse(
+        Self::new(&RunSpec::parse(
             ["run"].into_iter().chain(flags.split_whitespace()),
         )?)
     }

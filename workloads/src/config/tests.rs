@@ -9,12 +9,15 @@ use crate::system::System;
 fn simulated_run_has_bursts_and_latency_unless_it_was_recorded_without() {
     let timing = |flags: &str, is_recorded| {
         let line = format!("run --simulate{flags}");
-        let mut options = RunArgs::parse(line.split(' ')).expect("understood");
-        if is_recorded {
-            options.keep_recorded_timing();
+        let words = Vec::from_iter(line.split(' '));
+        let mut spec = match is_recorded {
+            true => stored(&format!("arguments = {words:?}")),
+            false => RunSpec::parse(words).map_err(Into::into),
         }
-        let mut run = typed("run --rate 200");
-        (run.bursts, run.simulation) = (run.largest_burst(&options), options.simulation());
+        .expect("understood");
+        (spec.bursts, spec.guest_latency) = (spec.largest_burst(), spec.simulation().map(|it| it.latency));
+        spec.omitted.clear();
+        let run = Settings { spec, ..typed("run") };
         let shown = run.options().map(|(name, value)| format!("--{name} {value}"));
         Vec::from_iter(shown).join(" ")
     };
@@ -28,8 +31,133 @@ fn simulated_run_has_bursts_and_latency_unless_it_was_recorded_without() {
     assert_eq!(timing("", true), "--bursts 1 --guest-latency 0s");
 }
 
+/// Opens a run's folder whose `test.toml` has this text.
+fn stored(text: &str) -> Result<RunSpec> {
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("test.toml"), text).expect("written");
+    RunSpec::open(folder.path())
+}
+
+#[test]
+fn every_flag_survives_the_file_and_the_command() {
+    let lines = [
+        "--system s.toml:v --workload seats --nemesis kill,pause --time-limit 90.5s --nodes 3 --concurrency 7 --rate 0.25 \
+         --seed 18446744073709551615 --at-once 2 --ops 9 --open-loop --arrivals burst:3 --reserve 2:get,1:set \
+         --weights get:9,set:1 --keys 2 --key-distribution zipf:1.1 --ops-per-key 5 --timeout 1500ms --cluster loopback \
+         --net switch --bug no-fsync --keep-going --check-limit 2m --consistency sequential --fault-duration 1s..9s \
+         --recovery 2s --extend-to 1m --check-gap 1s --quiet-period 2s --functions a::b --known-bug lost-write=a \
+         --known-bug stale-read=b --script s.json --no-control --stall-control --spare *.log --discard-data --capture none \
+         --trace-writes --short-wait --bursts 4 --param a=1 --param b=c=d --simulate --timing-seed 3 --guest-latency 0s \
+         --guest-memory 64 --guest-timeout 1s --branch 1,2,3",
+        "--plan p.json --phases 2s:50,1s:900:set --endpoints a:1,b:2",
+        "--scenario s --cluster compose --compose-file /c.yml --services a,b",
+        "--cluster kubernetes --namespace n --selector a=b --context c --container d --image e --yes",
+    ];
+    let folder = tempfile::tempdir().expect("a folder");
+    for line in lines {
+        let spec = RunSpec::parse(["run"].into_iter().chain(line.split(' '))).expect(line);
+        spec.save(folder.path()).expect("saved");
+        let received = serde_json::from_str(&spec.to_line()).expect("a spec");
+        for other in [
+            RunSpec::open(folder.path()).expect(line),
+            received,
+            RunSpec::parse(spec.arguments()).expect(line),
+        ] {
+            let other = RunSpec {
+                store: spec.store.clone(),
+                ..other
+            };
+            assert_eq!(format!("{other:?}"), format!("{spec:?}"));
+        }
+    }
+    let command = <RunSpec as clap::Args>::augment_args(clap::Command::new("run"));
+    for flag in command.get_arguments().filter_map(clap::Arg::get_long) {
+        let is_tested = lines.join(" ").split(' ').any(|word| word == format!("--{flag}"));
+        assert!(is_tested || flag == "store", "add --{flag} to this test");
+    }
+}
+
+#[test]
+fn released_test_file_migrates_to_the_same_run() {
+    let line = "run --system kvnode --workload watch --nemesis none --cluster lab --time-limit 12.5s --rate 60 \
+                --concurrency 30 --nodes 3 --keys 4 --ops-per-key 400 --timeout 2s --seed 336666 --arrivals burst:10";
+    let words = Vec::from_iter(line.split(' '));
+    let old =
+        format!("system = 'kvnode'\nnemesis = []\ntime_limit_s = 12.5\nphases = []\narguments = {words:?}");
+    let run = Settings::new(&stored(&old).expect("migrated")).expect("valid");
+    assert_eq!(run.to_line(), typed(line).to_line());
+    assert_eq!(
+        (run.time_limit.as_millis(), run.seed, run.families.len()),
+        (12_500, 336_666, 0)
+    );
+}
+
+#[test]
+fn every_released_run_migrates_without_losing_a_flag() {
+    let (folder, mut runs) = (tempfile::tempdir().expect("a folder"), 0);
+    for archive in
+        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../ci/released/data")).expect("fixtures")
+    {
+        let mut tar = std::process::Command::new("tar");
+        tar.arg("-xvzf").arg(archive.expect("an archive").path());
+        let names = tar
+            .args(["--wildcards", "*/test.toml"])
+            .current_dir(&folder)
+            .output();
+        for name in String::from_utf8_lossy(&names.expect("tar starts").stdout).lines() {
+            let path = folder.path().join(name);
+            let old: toml::Table = fs::read_to_string(&path).expect(name).parse().expect(name);
+            let run = path.parent().expect("a run");
+            let migrated = RunSpec::open(run).expect(name);
+            assert_eq!(old["seed"].as_integer(), Some(migrated.seed as i64), "{name}");
+            migrated.save(run).expect("saved");
+            let words = RunSpec::open(run).expect(name).arguments();
+            assert_eq!(words, migrated.arguments(), "{name}");
+            let flags = old["arguments"]
+                .as_array()
+                .expect(name)
+                .iter()
+                .filter_map(toml::Value::as_str);
+            for flag in flags.filter(|word| word.starts_with("--")) {
+                assert!(words.iter().any(|word| word == flag), "{name} has lost {flag}");
+            }
+            runs += 1;
+        }
+    }
+    assert!(runs >= 20, "only {runs} runs were found");
+}
+
+#[test]
+fn damaged_test_file_is_refused() {
+    for text in [
+        "system = 'kvnode'",
+        "version = 3",
+        "version = 2\nkeys = 0",
+        "version = 2\ntimeout = 'soon'",
+    ] {
+        let refusal = stored(text).expect_err(text).to_string();
+        assert!(refusal.contains("test.toml is damaged"), "{refusal}");
+    }
+}
+
+#[test]
+fn secret_param_is_redacted_in_the_stored_spec() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let spec = RunSpec::parse(["run", "--param", "pw=abc"]).expect("understood");
+    spec.save(folder.path()).expect("saved");
+    let text = fs::read_to_string(folder.path().join("test.toml")).expect("a file");
+    let mut secrets = crate::secrets::Secrets::default();
+    secrets.declare("env.DB_PASSWORD = '{pw}'", folder.path());
+    secrets.declare(&text, folder.path());
+    let redacted = secrets.replace(&text, crate::secrets::Text::Markup);
+    assert!(
+        text.contains("pw=abc") && !redacted.contains("pw=abc"),
+        "{redacted}"
+    );
+}
+
 fn config(words: &[String]) -> Settings {
-    Settings::new(&RunArgs::parse(words).expect("understood")).expect("fits together")
+    Settings::new(&RunSpec::parse(words).expect("understood")).expect("fits together")
 }
 
 fn typed(line: &str) -> Settings {
@@ -113,6 +241,7 @@ fn without_the_flag_the_system_file_decides_the_nodes_and_the_faults() {
         "run --workload register --system {}:scoped",
         path.display()
     ))
+    .spec
     .nemesis;
     let has = |name: &str| faults.iter().any(|fault| fault == name);
     assert!(has("kill-one") && !has("kill-all"), "{faults:?}");
@@ -151,7 +280,7 @@ fn a_flag_overrides_the_variant_which_overrides_the_file() {
 }
 
 #[test]
-fn the_arguments_of_a_run_give_the_same_run() {
+fn the_arguments_and_the_files_of_a_spec_give_the_same_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let plan = folder.path().join("it's a plan.json");
     let text = r#"{"seed":1,"length":"5s","steps":[
@@ -208,7 +337,16 @@ fn the_arguments_of_a_run_give_the_same_run() {
             .collect();
         let first = config(&words);
         let second = config(&first.arguments());
-        assert_eq!(first.to_toml(), second.to_toml(), "{words:?}");
+        first.save(folder.path()).expect("saved");
+        let received = serde_json::from_str(&first.to_line()).expect("a spec");
+        for spec in [RunSpec::open(folder.path()).expect("opened"), received] {
+            let third = Settings::new(&spec).expect("valid");
+            assert_eq!(
+                (third.to_line(), &third.families),
+                (first.to_line(), &first.families)
+            );
+        }
+        assert_eq!(first.to_line(), second.to_line(), "{words:?}");
         assert_eq!(first.settings(), second.settings(), "{words:?}");
         assert_eq!(first.families, second.families, "{words:?}");
         assert_eq!(
@@ -243,7 +381,7 @@ fn a_run_that_names_no_faults_has_the_usual_ones_and_those_of_the_systems_file()
         ["kill-one", "membership", "partition-one"]
     );
     let maelstrom = "examples/maelstrom/maelstrom.toml";
-    let bearable = config(&names(&["run", "--system", maelstrom])).nemesis;
+    let bearable = config(&names(&["run", "--system", maelstrom])).spec.nemesis;
     assert!(
         bearable
             .iter()
@@ -357,7 +495,7 @@ fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
             "the clients would only read or remove data",
         ),
     ] {
-        let args = RunArgs::parse(typed(&words)).expect("understood");
+        let args = RunSpec::parse(typed(&words)).expect("understood");
         let refused = Settings::new(&args).expect_err(expected).to_string();
         assert!(refused.starts_with(expected), "{refused}");
     }
@@ -367,7 +505,7 @@ fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
 fn members_that_never_change_are_no_churn() {
     let refused = |words: &[&str]| {
         let words = [&["run", "--workload", "churn"], words].concat();
-        let args = RunArgs::parse(words).expect("understood");
+        let args = RunSpec::parse(words).expect("understood");
         Settings::new(&args).expect_err("refused").to_string()
     };
     let named = refused(&["--nemesis", "kill"]);

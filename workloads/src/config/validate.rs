@@ -1,4 +1,4 @@
-//! Merges the flags with the system file, and refuses combinations that cannot run.
+//! Merges a spec with the system file, and refuses combinations that cannot run.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,16 +8,15 @@ use nemesis::fault::MembershipChange;
 use nemesis::{FaultKind, FaultPlan, FaultSpec};
 use rand::RngExt;
 
-use super::args::jobs::require_lab;
-use super::args::placement;
-use super::args::{ClusterKind, RunArgs};
-use super::faults::{LeftOut, families, planned, usual};
+use super::faults::{LeftOut, families, planned, standard_set};
 use super::fit::{fitting_workload, unsupported_by};
 use super::schedule::Schedule;
+use super::spec::jobs::require_lab;
+use super::spec::{ClusterKind, Flag, RunSpec, placement};
 use super::{Settings, schedule, triggers};
 use crate::cluster::{ClusterSpec, DOCKER_NODES, loopback_reason};
-use crate::generator::{Arrivals, Pace};
 use crate::simulation;
+use crate::system::planted_bugs::Bug;
 use crate::system::scenario::PREFIX;
 use crate::system::{CONSISTENCY_MODEL, System};
 use crate::workload::{AnyWorkload, OwnWorkload};
@@ -26,148 +25,79 @@ use crate::workload::{AnyWorkload, OwnWorkload};
 const SHORTEST_SCENARIO: Duration = Duration::from_secs(5);
 
 impl Settings {
-    /// Like [`Self::new`], with the file that `args` names already read.
-    pub(crate) fn for_system(mut system: System, args: &RunArgs) -> Result<Self> {
-        if args.jobs.is_some() {
-            require_lab(args.cluster)?;
+    /// Like [`Self::new`], with the file that `spec` names already read.
+    pub(crate) fn for_system(mut system: System, spec: &RunSpec) -> Result<Self> {
+        let mut spec = spec.clone();
+        if spec.jobs.is_some() {
+            require_lab(spec.cluster_kind())?;
         }
-        if args.simulate {
-            check_simulation(&system, args)?;
+        if spec.simulate {
+            check_simulation(&system, &spec)?;
         }
-        system.choose(&args.param)?;
-        system.defaults.is_simulated = args.simulate;
-        system.defaults.spare.clone_from(&args.spare);
-        if let Some(model) = &args.consistency {
+        system.choose(&spec.param)?;
+        spec.param = system.vary.chosen.clone().into_iter().collect();
+        system.defaults.is_simulated = spec.simulate;
+        system.defaults.spare.clone_from(&spec.spare);
+        if let Some(model) = &spec.consistency {
             system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
         }
-        let args = &args.with_usual_load(&system)?;
-        let workload = choose_workload(&system, args)?;
-        let spec = args.placement.spec(args.cluster, args.net, &system)?;
-        let mut args = placement::fitted(args, &spec)?;
+        spec.take_defaults(&system)?;
+        spec.workload = choose_workload(&system, &spec)?;
+        let cluster = spec.place(&system)?;
         let is_alone = system.scope.nodes.is_empty() && !system.is_clustered();
-        let picks_nodes = args.picks_nodes && matches!(spec, ClusterSpec::Lab(_));
+        let picks_nodes = spec.omits(Flag::Nodes) && matches!(cluster, ClusterSpec::Lab(_));
         if picks_nodes && (is_alone || system.fixes_sizes()) {
-            args.nodes = system.sizes()[0];
+            spec.nodes = system.sizes()[0].into();
         }
-        let args = &args;
-        check_size(&system, args, &spec)?;
-        let mut faults = ChosenFaults::of(workload, &system, args, &spec)?;
+        check_size(&system, &spec, &cluster)?;
+        let mut faults = ChosenFaults::of(&system, &spec, &cluster)?;
         faults
             .left_out
             .extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
-        faults.check(workload, &system, &spec)?;
-        if let Some(why) = unsupported_by(workload, &system) {
+        faults.check(spec.workload, &system, &cluster)?;
+        if let Some(why) = unsupported_by(spec.workload, &system) {
             bail!(why);
         }
-        if matches!(spec, ClusterSpec::BuiltInCompose) {
-            check_built_in_compose(&system, args)?;
+        if matches!(cluster, ClusterSpec::BuiltInCompose) {
+            check_built_in_compose(&system, &spec)?;
         }
-        check_flags(&system, args)?;
-        let mut config = Self::from_flags(workload, system, args, faults)?;
-        config.complete(args, &spec)?;
+        check_flags(&system, &spec)?;
+        faults.fill(&mut spec);
+        let mut config = Self {
+            system,
+            own: None,
+            families: faults.families,
+            left_out: faults.left_out,
+            plan: faults.plan,
+            cluster: spec.cluster_kind(),
+            simulation: spec.simulation(),
+            spec,
+        };
+        config.complete(&cluster)?;
         Ok(config)
     }
 
-    fn from_flags(
-        workload: AnyWorkload,
-        system: System,
-        args: &RunArgs,
-        faults: ChosenFaults,
-    ) -> Result<Self> {
-        let replayed = faults.plan.as_ref().map(|(_, plan)| plan);
-        let time_limit = match replayed {
-            Some(plan) if args.open_ended && !plan.length.0.is_zero() => plan.length.0,
-            _ if args.open_ended && faults.names.iter().any(|it| it.starts_with(PREFIX)) => SHORTEST_SCENARIO,
-            _ => args.time_limit,
-        };
-        // By default, a plan is replayed with the seed of the run that recorded it, because that seed chose each
-        // fault's nodes.
-        let recorded_seed = replayed.map(|plan| plan.seed ^ schedule::STREAM);
-        let seed = args
-            .seed
-            .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
-        Ok(Self {
-            own: None,
-            script: args.script.as_ref().map(std::path::absolute).transpose()?,
-            consistency: consistency(&system, args),
-            fault_duration: args.fault_duration.or(system.defaults.fault_duration),
-            recovery: args.recovery.or(system.defaults.recovery),
-            known_bug: args.known_bug.clone(),
-            placement: args.placement.clone(),
-            jobs: args.jobs.clone(),
-            open_ended: args.open_ended,
-            extend_to: args.extend_to,
-            check_gap: args.check_gap,
-            quiet_period: args.quiet_period,
-            functions: args.functions.clone(),
-            discard_data: args.discard_data,
-            capture: args.capture,
-            is_stall_control: args.stall_control,
-            trace_writes: args.trace_writes,
-            simulation: args.simulation(),
-            system_name: args.system.clone(),
-            system,
-            workload,
-            nemesis: faults.names.into_iter().filter(|name| *name != "none").collect(),
-            left_out: faults.left_out,
-            families: faults.families,
-            plan: faults.plan,
-            at_once: args.at_once.map_or(faults.at_once, usize::from),
-            cluster: args.cluster,
-            net: args.net,
-            time_limit,
-            ops: args.ops,
-            rate: args.rate,
-            phases: args.phases.clone(),
-            pace: if args.open_loop { Pace::Open } else { Pace::Closed },
-            arrivals: (workload.built_in()).map_or(args.arrivals, |it| it.arrivals(args.arrivals)),
-            concurrency: usize::from(args.concurrency),
-            reserve: args.reserve.clone(),
-            bursts: 1,
-            short_wait: args.short_wait,
-            weights: args.weights.clone(),
-            nodes: usize::from(args.nodes),
-            // Short enough to be easy to retype.
-            seed: seed
-                .unwrap_or_else(|| rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(0..1_000_000)),
-            keys: usize::from(args.keys),
-            key_choice: args.key_distribution,
-            operations_per_key: args.ops_per_key,
-            timeout: args.timeout,
-            keep_going: args.keep_going,
-            bug: args.bug.map(|bug| bug.name.to_owned()),
-            check_limit: args.check_limit,
-            store: args.store.clone(),
-        })
-    }
-
     /// Derives the settings that depend on the others, and checks that the load and the faults can be planned.
-    fn complete(&mut self, args: &RunArgs, spec: &ClusterSpec) -> Result<()> {
-        self.mix_storms(spec)?;
-        self.fit_holds(spec);
+    fn complete(&mut self, cluster: &ClusterSpec) -> Result<()> {
+        self.script = self.script.as_ref().map(std::path::absolute).transpose()?;
+        self.arrivals = (self.workload.built_in()).map_or(self.arrivals, |it| it.arrivals(self.arrivals));
+        self.guest_latency = self.simulation.as_ref().map(|it| it.latency);
+        self.mix_storms(cluster)?;
+        self.fit_holds(cluster);
         self.adapt_to_exercise()?;
-        self.bursts = self.largest_burst(args);
+        self.bursts = self.largest_burst();
+        self.trace_writes = self.traces_writes();
+        self.omitted.clear();
         self.own = OwnWorkload::examine(self.workload, &self.system, self.seed)?;
         if let Err(why) = self.load() {
             bail!(why);
         }
         let actions = Vec::from_iter(self.system.deployment.faults.keys().map(String::as_str));
         crate::finding::validate(&self.known_bugs(), &actions).map_err(anyhow::Error::msg)?;
-        super::scenario::check(self, spec)?;
+        super::scenario::check(self, cluster)?;
         triggers::check(self)?;
         Schedule::of(self)?;
         Ok(())
-    }
-
-    /// The value of `--bursts`, or its default. Simulated runs use bursts by default. In the simulation's guest
-    /// machine, operations complete so quickly that they would never overlap if they were evenly spaced.
-    pub(super) fn largest_burst(&self, args: &RunArgs) -> u32 {
-        // Long gaps between the bursts would leave short faults without load.
-        let usual = ((self.slowest_rate() / 4.0) as u32)
-            .max(4)
-            .min(self.concurrency as u32);
-        let is_usual = args.simulate && args.picks_arrivals && self.arrivals == Arrivals::Even;
-        args.bursts.unwrap_or(if is_usual { usual } else { 1 })
     }
 }
 
@@ -181,17 +111,21 @@ struct ChosenFaults {
 }
 
 impl ChosenFaults {
-    fn of(workload: AnyWorkload, system: &System, args: &RunArgs, spec: &ClusterSpec) -> Result<Self> {
-        let plan = args
-            .plan
+    fn of(system: &System, spec: &RunSpec, cluster: &ClusterSpec) -> Result<Self> {
+        let plan = spec
+            .plan_file
             .as_deref()
-            .map(|path| planned(path, (!args.open_ended).then_some(args.time_limit)))
+            .map(|path| planned(path, (!spec.open_ended).then_some(spec.time_limit)))
             .transpose()?;
         let (names, mut left_out) = match &plan {
             Some(_) => (Vec::new(), Vec::new()),
-            None if args.nemesis.is_empty() && spec.is_faultless() => (Vec::new(), vec![LeftOut::Everything]),
-            None if args.nemesis.is_empty() => usual(workload, args, system, spec),
-            None => (args.nemesis.clone(), Vec::new()),
+            None if spec.omits(Flag::Nemesis) && cluster.is_faultless() => {
+                (Vec::new(), vec![LeftOut::Everything])
+            }
+            None if spec.omits(Flag::Nemesis) => {
+                standard_set(spec.workload, spec.cluster_kind(), spec.nodes, system, cluster)
+            }
+            None => (spec.nemesis.clone(), Vec::new()),
         };
         let (mut families, at_once, leaderless) = match &plan {
             Some((_, plan)) => (
@@ -202,19 +136,23 @@ impl ChosenFaults {
             None => families(
                 &names,
                 system,
-                args.nodes.into(),
-                &spec.dependencies(system, args.nodes.into()),
+                spec.nodes,
+                &cluster.dependencies(system, spec.nodes),
             )?,
         };
         left_out.extend(leaderless);
-        left_out.extend(workload.ignored_key_life(args.ops_per_key).map(LeftOut::Note));
+        left_out.extend(
+            spec.workload
+                .ignored_key_life(spec.operations_per_key)
+                .map(LeftOut::Note),
+        );
         left_out.extend(
             (system.scope.failover == Some(false) && !families.is_empty()).then(|| LeftOut::Fault {
                 name: "failover".to_owned(),
                 why: "excluded by [scope]".to_owned(),
             }),
         );
-        if let (None, Some(nodes)) = (&plan, spec.nodes()) {
+        if let (None, Some(nodes)) = (&plan, cluster.nodes()) {
             placement::rename_targets(&mut families, &nodes);
         }
         Ok(Self {
@@ -226,19 +164,48 @@ impl ChosenFaults {
         })
     }
 
+    /// Records the faults in `spec`, and fills in the omitted flags that depend on them.
+    fn fill(&self, spec: &mut RunSpec) {
+        let replayed = self.plan.as_ref().map(|(_, plan)| plan);
+        spec.plan_file = self.plan.as_ref().map(|(path, _)| path.clone());
+        spec.nemesis = self
+            .names
+            .iter()
+            .filter(|name| *name != "none")
+            .cloned()
+            .collect();
+        spec.time_limit = match replayed {
+            Some(plan) if spec.open_ended && !plan.length.0.is_zero() => plan.length.0,
+            _ if spec.open_ended && self.names.iter().any(|it| it.starts_with(PREFIX)) => SHORTEST_SCENARIO,
+            _ => spec.time_limit,
+        };
+        if spec.omits(Flag::AtOnce) || replayed.is_some() {
+            spec.at_once = self.at_once;
+        }
+        if spec.omits(Flag::Seed) {
+            // A plan is replayed with the seed of the run that recorded it, because that seed chose each fault's nodes.
+            let recorded = replayed.map(|plan| plan.seed ^ schedule::STREAM);
+            // Short enough to be easy to retype.
+            let random = || rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(0..1_000_000);
+            spec.seed = recorded
+                .filter(|seed| u32::try_from(*seed).is_ok())
+                .unwrap_or_else(random);
+        }
+    }
+
     /// Refuses a fault that the cluster cannot take, and a workload that lacks the faults that it needs.
-    fn check(&self, workload: AnyWorkload, system: &System, spec: &ClusterSpec) -> Result<()> {
+    fn check(&self, workload: AnyWorkload, system: &System, cluster: &ClusterSpec) -> Result<()> {
         let faults = || self.families.iter().flatten();
         for fault in faults().filter(|it| it.script().is_none()) {
-            if let Some(why) = spec.cannot(fault) {
-                if spec.is_on_loopback() {
+            if let Some(why) = cluster.cannot(fault) {
+                if cluster.is_on_loopback() {
                     bail!("cannot inject `{fault}`: {}", loopback_reason());
                 }
                 bail!("cannot inject `{fault}` into the running cluster: {why}");
             }
         }
         let removes = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change != MembershipChange::Transfer);
-        if let Some(fault) = faults().find(|it| removes(it) && !spec.can_rejoin(system)) {
+        if let Some(fault) = faults().find(|it| removes(it) && !cluster.can_rejoin(system)) {
             bail!(
                 "cannot inject `{fault}`: the node could not return, because `rejoin.params` of [node] works only in the lab"
             );
@@ -262,24 +229,19 @@ impl ChosenFaults {
     }
 }
 
-fn consistency(system: &System, args: &RunArgs) -> Option<String> {
-    let default = system.defaults.consistency.clone();
-    args.consistency.clone().or(default)
-}
-
-fn choose_workload(system: &System, args: &RunArgs) -> Result<AnyWorkload> {
-    let [is_omitted, ..] = args.picks_load;
-    let named = match args.script {
+fn choose_workload(system: &System, spec: &RunSpec) -> Result<AnyWorkload> {
+    let is_omitted = spec.omits(Flag::Workload);
+    let named = match spec.script {
         Some(_) if is_omitted => AnyWorkload::Exercise,
-        _ => args.workload.resolved(system),
+        _ => spec.workload.resolved(system),
     };
-    fitting_workload(named, is_omitted, consistency(system, args).as_deref(), system)
+    fitting_workload(named, is_omitted, spec.consistency.as_deref(), system)
 }
 
-fn check_simulation(system: &System, args: &RunArgs) -> Result<()> {
-    if args.cluster != ClusterKind::Lab
-        || args.placement.is_own()
-        || args.net == nemesis::backend::lab::Net::Iptables
+fn check_simulation(system: &System, spec: &RunSpec) -> Result<()> {
+    if spec.cluster_kind() != ClusterKind::Lab
+        || spec.placement.is_own()
+        || spec.net == nemesis::backend::lab::Net::Iptables
     {
         bail!("--simulate runs local processes on the lab's switch: remove --cluster, --endpoints and --net");
     }
@@ -288,55 +250,55 @@ fn check_simulation(system: &System, args: &RunArgs) -> Result<()> {
     Ok(())
 }
 
-fn check_size(system: &System, args: &RunArgs, spec: &ClusterSpec) -> Result<()> {
-    if system.is_embedded() && (args.nodes > 1 || !matches!(spec, ClusterSpec::Lab(_))) {
+fn check_size(system: &System, spec: &RunSpec, cluster: &ClusterSpec) -> Result<()> {
+    if system.is_embedded() && (spec.nodes > 1 || !matches!(cluster, ClusterSpec::Lab(_))) {
         bail!("an embedded store is one process in the lab: remove --nodes, --cluster and --endpoints");
     }
-    if !args.placement.is_own() {
-        system
-            .require_size(args.nodes.into())
-            .map_err(anyhow::Error::msg)?;
+    if !spec.placement.is_own() {
+        system.require_size(spec.nodes).map_err(anyhow::Error::msg)?;
     }
     Ok(())
 }
 
 /// Refuses the flags that the shipped `docker-compose.yml` cannot honour.
-fn check_built_in_compose(system: &System, args: &RunArgs) -> Result<()> {
-    if usize::from(args.nodes) != DOCKER_NODES {
+fn check_built_in_compose(system: &System, spec: &RunSpec) -> Result<()> {
+    if spec.nodes != DOCKER_NODES {
         bail!(
             "docker-compose.yml has {DOCKER_NODES} nodes: remove --nodes {}",
-            args.nodes
+            spec.nodes
         );
     }
-    if args.net != nemesis::backend::lab::Net::Auto {
-        bail!("containers use Docker's network: remove --net {}", args.net);
+    if spec.net != nemesis::backend::lab::Net::Auto {
+        bail!("containers use Docker's network: remove --net {}", spec.net);
     }
-    if args.bug.is_some() {
+    if spec.bug.is_some() {
         bail!("the Docker image has no planted bugs: remove --bug or --cluster docker");
     }
     if system.name != "kvnode" {
         bail!(
             "docker-compose.yml runs only kvnode: remove --system {}, or use --cluster compose with your own \
              --compose-file",
-            args.system
+            spec.system_name
         );
     }
     Ok(())
 }
 
 /// Checks `--timeout` and `--bug`.
-fn check_flags(system: &System, args: &RunArgs) -> Result<()> {
-    if args.timeout >= Duration::from_secs(60) {
+fn check_flags(system: &System, spec: &RunSpec) -> Result<()> {
+    if spec.timeout >= Duration::from_secs(60) {
         bail!(
             "--timeout {:?} is too long: it must be less than a minute",
-            args.timeout
+            spec.timeout
         );
     }
-    if args.bug.is_some() && system.node.cargo.is_none() {
+    if spec.bug.is_some() && system.node.cargo.is_none() {
         bail!("--bug works only with kvnode, not with {}", system.name);
     }
-    if let Some(bug) = args
+    if let Some(bug) = spec
         .bug
+        .as_deref()
+        .and_then(Bug::named)
         .filter(|bug| bug.preset.is_sharded() && system.name == "kvnode")
     {
         bail!("{} shows only when slots move: use {}", bug.name, bug.preset);

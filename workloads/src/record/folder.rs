@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use anyhow::{Context, Result};
 use nemesis::control::{Client, cluster_file};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use super::owned;
 
@@ -36,6 +37,13 @@ impl Links {
         }
         Ok(())
     }
+}
+
+/// A file with these contents that has no name and is never on a disk, to pass to a child process.
+pub(crate) fn in_memory(bytes: &[u8]) -> Result<fs::File> {
+    let mut file = fs::File::from(memfd_create("ordeal", MFdFlags::MFD_CLOEXEC)?);
+    file.write_all(bytes)?;
+    Ok(file)
 }
 
 /// The link names that this process uses for `name`: `name` itself, and `name.SLOT` if the process has a slot.

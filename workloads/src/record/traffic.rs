@@ -41,19 +41,11 @@ const FATES: [(Fate, &str); 7] = [
 ];
 
 /// The runs whose traffic is kept, if not just those that are not valid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Keep {
     All,
     None,
-}
-
-impl Keep {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::All => "all",
-            Self::None => "none",
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Asks for the controls of a run: that of a stall, that of changed addresses, and that of a known bug.
 //!
 //! A runner cannot leave its lab to start another cluster. So a helper process is started beforehand, and waits outside
-//! for [`Request`]s on its standard input, which is a socket. It writes each outcome to the run's folder, and then replies
-//! with one byte. An empty line interrupts it.
+//! for [`Request`]s on its standard input, which is a socket whose first line is the run's spec. It writes each outcome to
+//! the run's folder, and then replies with one byte. An empty line interrupts it.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
@@ -57,11 +57,12 @@ pub(super) fn is_experiment() -> bool {
 }
 
 fn start_helper(config: &Settings) -> std::io::Result<UnixStream> {
-    let (ours, theirs) = UnixStream::pair()?;
+    let (mut ours, theirs) = UnixStream::pair()?;
     ours.set_read_timeout(Some(Duration::from_millis(20)))?;
     let mut helper = Command::new(std::env::current_exe()?);
-    helper.args([HELPER, "--"]).args(config.arguments());
-    helper.stdin(OwnedFd::from(theirs)).spawn().map(|_| ours)
+    helper.arg(HELPER).stdin(OwnedFd::from(theirs)).spawn()?;
+    ours.write_all(config.to_line().as_bytes())?;
+    Ok(ours)
 }
 
 /// Returns when the helper has replied or exited.

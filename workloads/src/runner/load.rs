@@ -21,7 +21,6 @@ use super::{BRIEF, Run, audit, checks, driver, leader_probe};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::{Note, sessions};
 use crate::client::{Client, Router};
-use crate::config::Settings;
 use crate::config::hold::Hold;
 use crate::record::folder::write_whole;
 use crate::record::functions::FunctionCoverage;
@@ -222,10 +221,8 @@ impl Run<'_> {
 
     /// Creates the load with its longest allowed time limit, and a handle that lets the fault driver steer it.
     pub(super) fn steered_load(&self) -> (Box<dyn Load>, Steering) {
-        let config = Settings {
-            time_limit: self.config.longest_load(),
-            ..self.config.clone()
-        };
+        let mut config = self.config.clone();
+        config.time_limit = config.longest_load();
         let mut steering = None;
         let load = config.load_through(|load| {
             let keys = LoadOptions::for_system(

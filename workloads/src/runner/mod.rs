@@ -180,7 +180,7 @@ fn create_folder(config: &Settings) -> Result<RunDir> {
     if guest::is_inside() {
         return Ok(dir);
     }
-    write_whole(&dir.join("test.toml"), config.to_toml().as_bytes())?;
+    config.save(dir.path())?;
     let program = config.own.as_ref().map(|own| &own.command);
     program
         .map(|command| program_copy::keep(command, dir.path()))

@@ -26,14 +26,14 @@ pub(super) fn run(config: &Settings) -> Result<u8> {
     if !faults.is_empty() {
         selection.confirm()?;
     }
-    let mut pinned = config.clone();
+    let mut pinned = config.spec.clone();
     pinned.placement.pods = selection.pinned_flags();
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
     let launch = Launch {
         system: &config.system,
         system_name: &config.system_name,
-        plan: config.plan.as_ref().map(|(path, _)| path.as_path()),
-        arguments: pinned.arguments(),
+        plan: config.plan_file.as_deref(),
+        spec: pinned.to_line(),
         left_out: config.left_out.iter().map(ToString::to_string).collect(),
         faults: &faults,
         dir: &dir,

@@ -10,7 +10,7 @@ use checker::history::Header;
 use super::analyze::{closing_line, conclude, report_is_in};
 use super::pods::catch_signals;
 use crate::cluster::binary::{Binary, client_program, drivers, sha256};
-use crate::config::Settings;
+use crate::config::{RunSpec, Settings};
 use crate::record::folder::RunDir;
 use crate::record::recorder::Recorder;
 use crate::simulation::{Guest, Inputs, Record, Simulation};
@@ -35,7 +35,7 @@ pub(crate) fn run_to_stop(config: &Settings, options: &Simulation) -> Result<Pat
 
 /// Fills a run's folder, except for its verdict. Also returns why the guest failed, if it did.
 fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<String>)> {
-    let mut inputs = inputs(config)?;
+    let (mut inputs, inside) = inputs(config)?;
     inputs.set_latency(options.latency);
     let dir = super::create_folder(config)?;
     let mut record = Record {
@@ -70,6 +70,9 @@ fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<Str
     record
         .inputs
         .extend(processor().map(|model| ("the processor".to_owned(), model)));
+    record
+        .inputs
+        .insert("the flags".to_owned(), inside.arguments().join(" "));
     (record.layout, record.spinning) = (guest.layout(), guest.spinning());
     record.write(dir.path())?;
     match record.failure {
@@ -103,22 +106,25 @@ pub(crate) fn guest_inputs(system: &System, name: &str, bug: Option<&str>) -> Re
     Inputs::new(system, name, programs)
 }
 
-fn inputs(config: &Settings) -> Result<Inputs> {
+/// Also returns the spec of the run in the guest.
+fn inputs(config: &Settings) -> Result<(Inputs, RunSpec)> {
     let mut inputs = guest_inputs(&config.system, &config.system_name, config.bug.as_deref())?;
-    let inside = Settings {
+    let inside = RunSpec {
         system_name: inputs.system_name.clone(),
-        plan: config
-            .plan
-            .clone()
-            .map(|(_, plan)| (inputs.add_plan(&plan), plan)),
-        simulation: None,
+        plan_file: config.plan.as_ref().map(|(_, plan)| inputs.add_plan(plan)),
+        simulate: false,
+        timing_seed: None,
+        guest_latency: None,
+        guest_memory: None,
+        guest_timeout: None,
+        branch: None,
         discard_data: false,
         // A guest always records, so that the flag cannot change its timing.
         capture: None,
-        ..config.clone()
+        ..config.spec.clone()
     };
-    inputs.set_command(inside.arguments());
-    Ok(inputs)
+    inputs.set_command(vec![RunSpec::SUBCOMMAND.to_owned()], inside.to_line());
+    Ok((inputs, inside))
 }
 
 fn processor() -> Option<String> {

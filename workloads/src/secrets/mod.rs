@@ -14,7 +14,7 @@ mod set;
 mod tests;
 
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -35,9 +35,19 @@ pub(crate) fn all() -> MutexGuard<'static, Secrets> {
     ALL.lock()
 }
 
+/// The flags of the run that this process was given as a file.
+static ADOPTED: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Treats `words` as a part of this process's command line.
+pub(crate) fn adopt_arguments(words: Vec<String>) {
+    ADOPTED.get_or_init(|| words);
+    declare_arguments();
+}
+
 /// Remembers the secrets of this process's command line.
 pub(crate) fn declare_arguments() {
     let words = std::env::args_os().skip(1).map(|it| format!(" {}", it.display()));
+    let words = words.chain(ADOPTED.get().into_iter().flatten().map(|it| format!(" {it}")));
     let mut secrets = all();
     secrets.declare(&String::from_iter(words), Path::new(""));
     secrets.allow(&std::env::current_dir().unwrap_or_default().to_string_lossy());

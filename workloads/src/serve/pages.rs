@@ -204,7 +204,7 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
     // The command and its arguments only repeat the other settings.
     for name in settings
         .into_iter()
-        .filter(|name| !matches!(name.as_str(), "again" | "arguments"))
+        .filter(|name| !matches!(name.as_str(), "again" | "arguments" | "version"))
     {
         both(name, &|run| {
             let value = run.settings.all.get(name);

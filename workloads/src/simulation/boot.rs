@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::os::fd::AsRawFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::errno::Errno;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
@@ -27,6 +26,7 @@ use super::init::{COPY_EVERY, INPUTS_FD, MOUNTS_FD, passed};
 use super::inputs::{Inputs, SEARCH_PATHS};
 use super::options::Simulation;
 use super::{IN_GUEST, spin};
+use crate::record::folder::in_memory;
 
 const KERNEL: &str = "ordeal-linux";
 const KERNEL_LOG: &str = "guest/kernel.log";
@@ -297,26 +297,19 @@ impl Guest<'_> {
         mounted.or_else(|| (!path.starts_with("/proc")).then(|| (path.clone(), path.clone())))
     }
 
-    /// The flags and variables that the guest's run depends on.
+    /// The variables that the guest's run depends on.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (String, String)> {
         let order = &self.inputs.order;
         let is_path = |(name, _): &(String, String)| {
             name == "PATH" || name == LATENCY || SEARCH_PATHS.contains(&name.as_str())
         };
-        let paths = order.env.clone().into_iter().filter(is_path);
-        paths.chain([("the flags".to_owned(), order.arguments.join(" "))])
+        order.env.clone().into_iter().filter(is_path)
     }
 
     /// Deletes the files that only explain a guest's failure.
     pub(crate) fn tidy(&self) {
         let _ = fs::remove_dir_all(self.run.join(EXCHANGE));
     }
-}
-
-fn in_memory(bytes: &[u8]) -> Result<File> {
-    let mut file = File::from(memfd_create("ordeal", MFdFlags::MFD_CLOEXEC)?);
-    file.write_all(bytes)?;
-    Ok(file)
 }
 
 /// A core that no other guest uses, with the socket name that reserves it.

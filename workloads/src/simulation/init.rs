@@ -24,6 +24,7 @@ pub(super) const OUT_FD: i32 = 102;
 pub(super) const MOUNTS_FD: i32 = 103;
 pub(super) const BIN: &str = "/run/ordeal/bin";
 pub(super) const PLAN: &str = "/run/ordeal/plan.json";
+const INPUT: &str = "/run/ordeal/input";
 /// The folders that start empty, if the host has them.
 pub(super) const TEMPORARY: [&str; 3] = ["/run", "/tmp", "/var/tmp"];
 pub(super) const STORE: &str = "/run/ordeal/store";
@@ -56,6 +57,7 @@ const ETC: [(&str, &str); 13] = [
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Order {
     pub(super) arguments: Vec<String>,
+    pub(super) input: String,
     pub(super) plan: Option<String>,
     pub(super) env: BTreeMap<String, String>,
     pub(super) directory: PathBuf,
@@ -88,6 +90,7 @@ fn run() -> Result<i32> {
         .env_clear()
         .envs(&order.env)
         .current_dir(&order.directory)
+        .stdin(File::open(INPUT)?)
         .stdout(create(STDOUT)?)
         .stderr(create(STDERR)?)
         .spawn()?;
@@ -154,6 +157,7 @@ fn set_up(order: &Order) -> Result<()> {
         }
     }
     fs::write(PLAN, order.plan.as_deref().unwrap_or_default())?;
+    fs::write(INPUT, &order.input)?;
     fs::write(PRELOAD, guest::preload()?)?;
     fs::create_dir("/run/ordeal/etc")?;
     for (name, text) in ETC {

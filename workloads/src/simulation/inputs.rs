@@ -128,8 +128,9 @@ impl Inputs {
         PLAN.into()
     }
 
-    pub(crate) fn set_command(&mut self, arguments: Vec<String>) {
-        self.order.arguments = arguments;
+    /// Sets the arguments of `workloads` in the guest, and its standard input.
+    pub(crate) fn set_command(&mut self, arguments: Vec<String>, input: String) {
+        (self.order.arguments, self.order.input) = (arguments, input);
     }
 
     pub(crate) fn set_latency(&mut self, latency: Duration) {

@@ -32,25 +32,6 @@ impl Default for Simulation {
     }
 }
 
-impl Simulation {
-    /// The flags that have no default value, by name, and the latency: a recorded run without that flag had none.
-    pub(crate) fn flags(&self) -> impl Iterator<Item = (&'static str, Option<String>)> + use<> {
-        let values = |it: &Self| {
-            [
-                ("timing-seed", Some(it.timing_seed.to_string())),
-                ("guest-memory", Some(it.memory_mb.to_string())),
-                ("guest-timeout", Some(nemesis::Span(it.timeout).to_string())),
-                ("branch", it.branch.map(|branch| branch.to_string())),
-            ]
-        };
-        let defaults = values(&Self::default());
-        values(self)
-            .into_iter()
-            .filter(move |flag| !defaults.contains(flag))
-            .chain([("guest-latency", Some(nemesis::Span(self.latency).to_string()))])
-    }
-}
-
 /// A run that is the same as its original up to an instant. From there it has other stalls, and starts no fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Branch {

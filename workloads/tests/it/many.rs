@@ -390,11 +390,12 @@ fn a_planted_bug_is_found_and_reduced_and_an_invalid_run_of_the_reduced_size_is_
 fn size(run: &Path) -> Value {
     let settings = fs::read_to_string(run.join("test.toml")).expect("a run");
     let settings: Value = toml::from_str(&settings).expect("TOML");
+    let nemesis::Span(limit) = serde_json::from_value(settings["time_limit"].clone()).expect("a time");
     json!({
         "faults": json(&run.join("plan.json"))["steps"].as_array().expect("steps").len(),
         "keys": settings["keys"],
         "clients": settings["concurrency"],
-        "time_limit_s": settings["time_limit_s"],
+        "time_limit_s": limit.as_secs_f64(),
     })
 }
 

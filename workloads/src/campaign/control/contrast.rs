@@ -49,10 +49,10 @@ fn without_faults(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<String>>)>
     let load = Duration::from_millis(Conduct::of(&history).load_end_ns / 1_000_000 + 1);
     let recipe = controls.recipe(false)?.without_faults(load * MORE_TIME);
     let control = |name: &str, operations: u64, per_key: Option<u32>| -> Result<_> {
-        let ran = controls.run(&recipe, name, |settings| {
-            settings.ops = Some(operations);
-            settings.operations_per_key = per_key.unwrap_or(settings.operations_per_key);
-            (settings.is_stall_control, settings.open_ended, settings.extend_to) = (true, false, None);
+        let ran = controls.run(&recipe, name, |spec| {
+            spec.ops = Some(operations);
+            spec.operations_per_key = per_key.unwrap_or(spec.operations_per_key);
+            (spec.is_stall_control, spec.open_ended, spec.extend_to) = (true, false, None);
         })?;
         let history = ran.folder.as_deref().and_then(|it| history_of(it).ok());
         Ok((

@@ -27,9 +27,7 @@ const MORE_LOAD: Duration = Duration::from_secs(10);
 pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Result<Control> {
     let (config, attempts) = (controls_of.config, controls_of.attempts);
     let original = controls_of.recipe(request.is_complete)?;
-    let cluster = config
-        .placement
-        .spec(config.cluster, config.net, &config.system)?;
+    let cluster = config.cluster_spec()?;
     let is_possible = |recipe: &Recipe| {
         let mut new = recipe
             .faults()

@@ -12,17 +12,18 @@ use anyhow::Result;
 use nemesis::FaultPlan;
 use nix::sys::signal::{Signal, raise};
 
-use super::experiment::{LiveRunner, Recipe};
-use super::{Attempts, Executor, Ran, timeout_of};
+use super::experiment::Recipe;
+use super::{Attempts, Job, Ran, timeout_of};
 use crate::config::schedule::Schedule;
-use crate::config::{RunArgs, Settings};
+use crate::config::{RunSpec, Settings};
 use crate::finding::{Contrast, Control};
 use crate::judge::Request;
 use crate::runner::control::{save, save_contrast};
 
-/// Serves the requests of the run with these arguments.
-pub(crate) fn serve(arguments: &[String]) -> Result<()> {
+/// Serves the requests of the run whose spec is on the standard input.
+pub(crate) fn serve() -> Result<()> {
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+    let spec = RunSpec::receive()?;
     let (sender, requests) = mpsc::channel();
     std::thread::spawn(move || {
         for line in stdin().lines().map_while(Result::ok) {
@@ -35,7 +36,7 @@ pub(crate) fn serve(arguments: &[String]) -> Result<()> {
     });
     for line in requests {
         let attempts = &Attempts::new()?;
-        let config = &Settings::new(&RunArgs::parse(arguments)?)?;
+        let config = &Settings::new(&spec)?;
         match serde_json::from_str(&line)? {
             Request::Contrast { folder, blamed } => {
                 let outcome = contrast::run(
@@ -86,38 +87,32 @@ impl Controls<'_> {
     /// The original run. If it `is_complete`, its `plan.json` has all the faults.
     fn recipe(&self, is_complete: bool) -> Result<Recipe> {
         let config = self.config;
-        let original = Recipe {
-            plan: match &config.plan {
-                Some((_, plan)) => plan.clone(),
-                None if is_complete => {
-                    FaultPlan::from_json(&fs::read_to_string(self.folder.join("plan.json"))?)?
-                }
-                None => Schedule::of(config)?.plan(config.time_limit),
-            },
-            nodes: config.nodes,
-            clients: config.concurrency,
-            keys: config.keys,
-            params: config.system.vary.chosen.clone(),
-            spare: config.system.defaults.spare.as_ref().map(ToString::to_string),
+        let plan = match &config.plan {
+            Some((_, plan)) => plan.clone(),
+            None if is_complete => FaultPlan::from_json(&fs::read_to_string(self.folder.join("plan.json"))?)?,
+            None => Schedule::of(config)?.plan(config.time_limit),
         };
+        let original = Recipe::of(config, plan);
         let length = original.length().max(config.time_limit);
         Ok(original.lasting(length.max(original.plan.calm_from().0)))
     }
 
-    /// Runs `recipe`, after `adjust` has changed its settings. `name` tells its plan from the others.
-    fn run(&self, recipe: &Recipe, name: &str, adjust: impl FnOnce(&mut Settings)) -> Result<Ran> {
-        let (attempts, store) = (self.attempts, &self.folder.join("control"));
+    /// Runs `recipe`, after `adjust` has changed its spec. `name` tells its plan from the others.
+    fn run(&self, recipe: &Recipe, name: &str, adjust: impl FnOnce(&mut RunSpec)) -> Result<Ran> {
+        let store = &self.folder.join("control");
         fs::create_dir_all(store)?;
-        let executor = Executor {
-            attempts,
-            store,
-            deadline: None,
-        };
-        let runner = LiveRunner::new(executor, self.config, Vec::new());
-        let mut settings = runner.configure(recipe, &store.join(format!("plan-{name}.json")))?;
+        let mut spec = recipe.apply(self.config, &store.join(format!("plan-{name}.json")))?;
         // The user has confirmed the original's faults.
-        settings.placement.pods.yes |= settings.placement.pods.selector.is_some();
-        adjust(&mut settings);
-        attempts.run(&settings.arguments(), store, timeout_of(&settings), |_| ())
+        spec.placement.pods.yes |= spec.placement.pods.selector.is_some();
+        adjust(&mut spec);
+        let job = Job {
+            timeout: timeout_of(&Settings {
+                spec: spec.clone(),
+                ..self.config.clone()
+            }),
+            spec: Some(spec),
+            ..Job::default()
+        };
+        self.attempts.run(&job, store, |_| ())
     }
 }

@@ -249,7 +249,7 @@ pub(super) mod tests {
 
     #[test]
     fn only_a_system_file_that_allows_it_runs_in_parallel_by_default() {
-        let args = crate::config::RunArgs::parse(["run"]).expect("valid");
+        let args = crate::config::RunSpec::parse(["run"]).expect("valid");
         let shipped = Settings::new(&args).expect("valid");
         let (mut silent, mut docker) = (shipped.clone(), shipped.clone());
         (silent.system.allows_parallel_runs, docker.cluster) = (false, ClusterKind::Docker);

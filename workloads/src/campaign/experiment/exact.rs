@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 
 use super::live::{job, observe, run_in_budget};
 use super::subject::Subject;
 use crate::campaign::{Executor, Results, forget};
-use crate::config::Settings;
+use crate::config::{RunSpec, Settings};
 use crate::record::folder::write_whole;
 use crate::record::results::Validity;
 use crate::simulation::{Branch, Divergence, Record};
@@ -42,17 +42,15 @@ impl<'a> Exact<'a> {
         let Some(record) = Record::read(&subject.folder)? else {
             return Ok(None);
         };
-        let mut args = subject.recorded.clone();
-        if let Some(system) = system {
-            (args.system, args.bug) = (system.to_owned(), None);
-        }
+        let mut spec = subject.recorded.clone();
+        system.inspect(|name| spec.replace_system(name));
         if let Some(plan) = &record.plan {
             write_whole(
-                args.plan.insert(scratch.join("given-plan.json")),
+                spec.plan_file.insert(scratch.join("given-plan.json")),
                 plan.to_json().as_bytes(),
             )?;
         }
-        let config = Settings::new(&args)?;
+        let config = Settings::new(&spec)?;
         Ok(Some(Self {
             subject,
             record,
@@ -139,17 +137,23 @@ impl<'a> Exact<'a> {
         executor: &Executor<'_>,
         branch: Option<Branch>,
     ) -> Result<Option<(Recurrence, Option<PathBuf>)>> {
-        let mut config = self.config.clone();
-        config
-            .simulation
-            .as_mut()
-            .context("the run's test.toml lacks --simulate")?
-            .branch = branch;
+        ensure!(
+            self.config.simulate,
+            "the run's test.toml lacks `simulate = true`"
+        );
+        let spec = RunSpec {
+            branch,
+            ..self.config.spec.clone()
+        };
         let is_finished = |run: &PathBuf| matches!(Record::read(run), Ok(Some(Record { failure: None, .. })));
         Ok(
-            run_in_budget(executor, job("the same seed", &config), &config)?.map(|ran| {
-                let outcome =
-                    observe(&ran, &self.subject.finding.all_symptoms(), &config.known_bugs()).outcome;
+            run_in_budget(executor, job("the same seed", spec), &self.config)?.map(|ran| {
+                let outcome = observe(
+                    &ran,
+                    &self.subject.finding.all_symptoms(),
+                    &self.config.known_bugs(),
+                )
+                .outcome;
                 (outcome, ran.results.and(ran.folder).filter(is_finished))
             }),
         )

@@ -15,19 +15,15 @@ use super::pressure::Pressure;
 use crate::campaign::execute::{Pool, Ticket, announce_repetition, has_deadlines};
 use crate::campaign::stop::Stop;
 use crate::campaign::{Executor, Finished, Job, Limit, Ran, Results, Verdict, bound, fits, forget};
-use crate::config::Settings;
+use crate::config::{RunSpec, Settings};
 use crate::finding::{ANY, Finding, KnownBug, Signature};
 use crate::generator::Arrivals;
-use crate::record::folder::write_whole;
 use crate::system::DurationRange;
 use crate::verdict::absence::{Observation, Recurrence, Required};
 use crate::verdict::company::Review;
-use crate::workload::{AnyWorkload, DEFAULT};
 
 /// The least time that a run takes in addition to its load.
 const OVERHEAD: Duration = Duration::from_secs(1);
-/// A slow system may extend a recipe's load to this multiple.
-const EXTENSION: u32 = 6;
 /// The checker's time limit in the first run of a recipe. It doubles after each inconclusive one.
 const CHECK_LIMIT: Duration = Duration::from_secs(8);
 /// A run is abandoned when it outlasts its load by this, and by three times as much as any finished run did. That
@@ -143,43 +139,6 @@ impl<'a> LiveRunner<'a> {
             pressure: Pressure::default(),
             overtimes: Vec::new(),
         }
-    }
-
-    /// The settings that run `recipe`, whose plan is written to `plan`.
-    pub(crate) fn configure(&self, recipe: &Recipe, plan: &Path) -> Result<Settings> {
-        write_whole(plan, recipe.plan.to_json().as_bytes())?;
-        let mut config = Settings {
-            nemesis: Vec::new(),
-            families: vec![recipe.faults().into_iter().cloned().collect()],
-            plan: Some((plan.to_owned(), recipe.plan.clone())),
-            nodes: recipe.nodes,
-            keys: recipe.keys,
-            concurrency: recipe.clients,
-            time_limit: recipe.length(),
-            open_ended: true,
-            extend_to: self
-                .config
-                .extend_to
-                .map(|limit| limit.max(recipe.length() * EXTENSION)),
-            ..self.config.clone()
-        };
-        // `churn` is the default load with membership changes, and refuses to run without them.
-        if config.workload.is_about_members() && !recipe.kinds().contains("membership") {
-            config.workload = AnyWorkload::BuiltIn(DEFAULT);
-        }
-        config.system.vary.chosen.clone_from(&recipe.params);
-        let spare = recipe.spare.as_deref().map(str::parse).transpose();
-        config.system.defaults.spare = spare.map_err(anyhow::Error::msg)?;
-        if config
-            .reserve
-            .iter()
-            .map(|reserved| reserved.clients)
-            .sum::<usize>()
-            > recipe.clients
-        {
-            config.reserve.clear();
-        }
-        Ok(config)
     }
 
     /// Like [`Runner::run`](super::Runner::run), and prints a line that starts with `label`. Later runs try to reach what
@@ -316,37 +275,37 @@ impl<'a> LiveRunner<'a> {
         let mut plans =
             (1..).map(|number: u32| self.executor.store.join(format!("{CANDIDATE}{number}.json")));
         let plan = plans.find(|it| !it.exists()).expect("some name is free");
-        let mut config = self.configure(recipe, &plan)?;
-        config.seed = config.seed.wrapping_add(order.variation);
-        if terms.has_bursts && !matches!(config.arrivals, Arrivals::Burst(_)) {
-            config.arrivals = Arrivals::Burst(recipe.clients.max(2) as u32);
+        let mut spec = recipe.apply(self.config, &plan)?;
+        spec.seed = spec.seed.wrapping_add(order.variation);
+        if terms.has_bursts && !matches!(spec.arrivals, Arrivals::Burst(_)) {
+            spec.arrivals = Arrivals::Burst(recipe.clients.max(2) as u32);
         }
-        config.short_wait = order.short_wait;
+        spec.short_wait = order.short_wait;
         if let Some(limit) = order.recovery_limit {
-            let min = config.recovery.map_or(Duration::from_millis(1), |it| it.min);
+            let min = spec.recovery.map_or(Duration::from_millis(1), |it| it.min);
             let max = Some(limit.max(min));
-            config.recovery = Some(DurationRange { min, max });
+            spec.recovery = Some(DurationRange { min, max });
         }
-        if let Some(simulation) = &mut config.simulation {
+        if spec.simulate {
             // With the same timing, every run of a recipe would be the same run.
-            simulation.timing_seed =
-                rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(1..1_000_000_000);
+            spec.timing_seed =
+                Some(rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(1..1_000_000_000));
         }
-        config.check_limit = config.check_limit.min(CHECK_LIMIT * (1 << retries));
+        spec.check_limit = spec.check_limit.min(CHECK_LIMIT * (1 << retries));
         if terms.is_masked {
-            config.known_bug.push(KnownBug {
+            spec.known_bug.push(KnownBug {
                 signature: Signature::new(ANY),
                 reason: "this experiment looks for another symptom".to_owned(),
             });
         }
-        let mut job = job(label, &config);
+        let mut job = job(label, spec);
         if let Some(overtime) = self.overtime_limit(order) {
             job.timeout = job.timeout.min(recipe.length() + overtime * (1 << retries));
         }
         let ticket = self
             .pool
             .borrow_mut()
-            .start(&in_budget(&self.executor, &job, &config))?;
+            .start(&in_budget(&self.executor, &job, self.config))?;
         Ok(Started {
             terms: terms.clone(),
             ticket,
@@ -489,12 +448,16 @@ pub(crate) fn keep_if_telling(
     folder
 }
 
-pub(super) fn job(label: &str, config: &Settings) -> Job {
+/// The job of an experiment, which needs no control.
+pub(super) fn job(label: &str, spec: RunSpec) -> Job {
     Job {
         label: label.to_owned(),
-        arguments: [config.arguments(), vec!["--no-control".to_owned()]].concat(),
-        estimate: config.time_limit + OVERHEAD,
-        timeout: bound(config.longest_real_load(), config.check_limit),
+        estimate: spec.time_limit + OVERHEAD,
+        timeout: bound(spec.longest_real_load(), spec.check_limit),
+        spec: Some(RunSpec {
+            no_control: true,
+            ..spec
+        }),
         ..Job::default()
     }
 }

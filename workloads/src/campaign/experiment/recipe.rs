@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
+use anyhow::Result;
 use nemesis::fault::Meanwhile;
 use nemesis::fault::script::{Condition, Script, Verb};
 use nemesis::plan::{FaultPlan, FaultStep};
@@ -11,9 +13,11 @@ use nemesis::{FaultKind, FaultSpec, Span, Target};
 use serde::{Deserialize, Serialize};
 
 use crate::config::hold::Hold;
-use crate::config::storm;
+use crate::config::{RunSpec, storm};
 use crate::finding::{fault_kind, weaker};
+use crate::record::folder::write_whole;
 use crate::system::vary::{Params, assignments};
+use crate::workload::{AnyWorkload, DEFAULT};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The shortest load.
@@ -24,10 +28,12 @@ const AFTERMATH: Duration = Duration::from_secs(2);
 const MARGIN: Duration = Duration::from_secs(2);
 /// Faults are not repeated beyond this length.
 const LONGEST_REPEATED: Duration = Duration::from_secs(60);
+/// A slow system may extend a recipe's load to this multiple.
+const EXTENSION: u32 = 6;
 /// Faults that outlast their step. Closer together or repeated, they would break a correct system too.
 const PERMANENT: [&str; 6] = ["wipe", "damage", "bit-flip", "membership", "upgrade", "downgrade"];
 
-/// A run, apart from the settings that stay those of the finding.
+/// The part of a [`RunSpec`] that experiments vary, with its plan. The rest stays that of the finding.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Recipe {
     /// The faults, and the length of the load. A step's `recovery` is how long its trigger is expected to wait.
@@ -69,6 +75,45 @@ fn whole_millis(time: Duration) -> Duration {
 }
 
 impl Recipe {
+    /// The run `spec` with the faults of `plan`.
+    pub(crate) fn of(spec: &RunSpec, plan: FaultPlan) -> Self {
+        Self {
+            plan,
+            nodes: spec.nodes,
+            clients: spec.concurrency,
+            keys: spec.keys,
+            params: spec.param.iter().cloned().collect(),
+            spare: spec.spare.as_ref().map(ToString::to_string),
+        }
+    }
+
+    /// The spec that runs this recipe in place of `original`. The plan is written to the file `plan`.
+    pub(crate) fn apply(&self, original: &RunSpec, plan: &Path) -> Result<RunSpec> {
+        write_whole(plan, self.plan.to_json().as_bytes())?;
+        let spare = self.spare.as_deref().map(str::parse).transpose();
+        let mut spec = RunSpec {
+            nodes: self.nodes,
+            keys: self.keys,
+            concurrency: self.clients,
+            time_limit: self.length(),
+            extend_to: original
+                .extend_to
+                .map(|limit| limit.max(self.length() * EXTENSION)),
+            param: self.params.clone().into_iter().collect(),
+            spare: spare.map_err(anyhow::Error::msg)?,
+            ..original.clone()
+        };
+        spec.follow_plan(plan.to_owned());
+        // `churn` is the default load with membership changes, and refuses to run without them.
+        if spec.workload.is_about_members() && !self.kinds().contains("membership") {
+            spec.workload = AnyWorkload::BuiltIn(DEFAULT);
+        }
+        if spec.reserve.iter().map(|it| it.clients).sum::<usize>() > self.clients {
+            spec.reserve.clear();
+        }
+        Ok(spec)
+    }
+
     pub(crate) fn length(&self) -> Duration {
         self.plan.length.0
     }

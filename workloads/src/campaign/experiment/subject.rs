@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::FaultPlan;
-use serde::Deserialize;
 
 use super::Recipe;
 use crate::campaign::Results;
-use crate::config::{RunArgs, Settings};
+use crate::config::{RunSpec, Settings};
 use crate::exercise::{REDUCED_SCRIPT, script_file};
 use crate::finding::{Finding, principal};
 use crate::record::origin;
@@ -23,50 +22,32 @@ pub(crate) struct Subject {
     pub(crate) finding: Finding,
     /// The whole run, with its faults as they were injected.
     pub(crate) executed: Recipe,
-    /// Its flags, with the plan and the system file that belong to the folder.
-    pub(crate) args: RunArgs,
-    /// Its flags with the faults as they were given.
-    pub(super) recorded: RunArgs,
+    /// Its spec, with the plan and the system file that belong to the folder.
+    pub(crate) spec: RunSpec,
+    /// Its spec with the faults as they were given.
+    pub(super) recorded: RunSpec,
 }
 
 impl Subject {
     /// Reads the folder, and runs none of its programs.
     pub(crate) fn open(folder: &Path) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct TestFile {
-            arguments: Vec<String>,
-        }
         let folder = &crate::finding::Control::failed_run(folder).unwrap_or_else(|| folder.to_owned());
         let shown = folder.display();
         let folder = folder
             .canonicalize()
             .with_context(|| format!("no run found at {shown}"))?;
-        let read = |name: &str| {
-            fs::read_to_string(folder.join(name))
-                .with_context(|| format!("no run found: cannot read {shown}/{name}"))
-        };
-        let file: TestFile = toml::from_str(&read("test.toml")?).with_context(|| {
-            format!("{shown}/test.toml is damaged, or was written by an incompatible version")
-        })?;
-        let mut args = RunArgs::parse(&file.arguments)
-            .with_context(|| format!("{shown}/test.toml: `arguments` is not a `run` command"))?;
-        args.keep_recorded_timing();
+        let mut spec = RunSpec::open(&folder)?;
         let findings = findings_of(&folder).context("the run has no verdict yet")?;
         let finding = principal(&findings).with_context(|| {
             format!("{shown}: only an invalid run can be reduced or replayed, and this one is not invalid")
         })?;
-        args.system = origin::system(&folder, &args.system);
-        let recorded = args.clone();
-        args.plan = Some(folder.join("plan.json"));
-        args.open_ended = true;
-        let mut executed = Recipe {
-            plan: FaultPlan::from_json(&read("plan.json")?).with_context(|| format!("{shown}/plan.json"))?,
-            nodes: args.nodes.into(),
-            clients: args.concurrency.into(),
-            keys: args.keys.into(),
-            params: args.param.iter().cloned().collect(),
-            spare: args.spare.as_ref().map(ToString::to_string),
-        };
+        spec.system_name = origin::system(&folder, &spec.system_name);
+        let (recorded, plan) = (spec.clone(), folder.join("plan.json"));
+        let text = fs::read_to_string(&plan)
+            .with_context(|| format!("no run found: cannot read {shown}/plan.json"))?;
+        spec.follow_plan(plan);
+        let plan = FaultPlan::from_json(&text).with_context(|| format!("{shown}/plan.json"))?;
+        let mut executed = Recipe::of(&spec, plan);
         let scripts = [
             REDUCED_SCRIPT.to_owned(),
             script_file(findings.iter().take_while(|it| *it != finding).count()),
@@ -78,19 +59,19 @@ impl Subject {
         {
             // The script has its own faults and length.
             executed = executed.without_faults(Duration::ZERO);
-            args.script = Some(script);
+            spec.script = Some(script);
         }
         Ok(Self {
             finding: finding.clone(),
             folder,
             executed,
             recorded,
-            args,
+            spec,
         })
     }
 
     pub(crate) fn settings(&self) -> Result<Settings> {
-        Settings::new(&self.args)
+        Settings::new(&self.spec)
     }
 
     /// When the finding's proof begins and ends.

@@ -1,16 +1,13 @@
-//! The flags of `hunt`, and the flags of `run` that it passes on.
+//! The flags of `hunt`.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
 use clap::Args;
 
 use crate::campaign::Jobs;
 use crate::campaign::reduce::ReductionArgs;
-use crate::config::{RunArgs, Settings, duration};
-use crate::system::System;
+use crate::config::duration;
 
 /// Flags of `hunt`.
 #[derive(Debug, Clone, Args)]
@@ -54,24 +51,4 @@ impl HuntArgs {
     pub(super) fn budget(&self) -> Duration {
         self.budget.unwrap_or(Duration::from_secs(300))
     }
-}
-
-/// Flags of `run`, by their long names. A switch has an empty value.
-pub(crate) type Flags = BTreeMap<String, String>;
-
-/// The flags as command-line words.
-pub(super) fn words(flags: &Flags) -> Vec<String> {
-    let word = |(name, value): (&String, &String)| match value.is_empty() {
-        true => format!("--{name}"),
-        false => format!("--{name}={value}"),
-    };
-    flags.iter().map(word).collect()
-}
-
-/// The run that has these flags, validated as `run` validates it.
-pub(super) fn configure(system: &System, flags: &Flags) -> Result<Settings> {
-    let arguments = [vec!["run".to_owned()], words(flags)].concat();
-    let args =
-        RunArgs::parse(&arguments).map_err(|error| anyhow!(nemesis::cli::one_line(&error, "workloads")))?;
-    Settings::for_system(system.clone(), &args)
 }

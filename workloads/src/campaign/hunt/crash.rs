@@ -6,9 +6,10 @@ use std::time::Duration;
 use nemesis::Ability;
 use serde::Serialize;
 
-use super::args::{Flags, HuntArgs};
+use super::args::HuntArgs;
 use super::space::Space;
 use crate::campaign::{Finished, Job, bound};
+use crate::config::{Flag, RunSpec};
 use crate::crash::{FindingResult, Summary, unsupported};
 use crate::record::owned;
 use crate::verdict::company::{Demands, Review};
@@ -59,18 +60,19 @@ pub(super) struct Planned {
 
 impl Planned {
     /// Plans the stage. Returns `None` if the system does not support it, or the user's flags exclude it.
-    pub(super) fn new(args: &HuntArgs, typed: &Flags, space: &Space) -> Option<Self> {
+    pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Option<Self> {
         let config = &space.config;
-        let has = |flags: &[&str]| flags.iter().any(|flag| typed.contains_key(*flag));
         let is_narrowed = args.runs.is_some()
-            || has(&["nemesis", "workload", "simulate"])
+            || !typed.omits(Flag::Nemesis)
+            || !typed.omits(Flag::Workload)
+            || typed.simulate
             || (args.except.iter()).any(|name| name == "power-failure" || name == "torn-write");
         // Skip the stage for a clustered system, which need not be durable on a single node. The exception is a hunt
         // whose other runs already test power failures on a single node.
         let mut alone = space
             .sizes
             .iter()
-            .filter(|set| set.nodes == 1 && !has(&["consistency"]));
+            .filter(|set| set.nodes == 1 && typed.consistency.is_none());
         let has_single_node = config.nodes == 1
             || alone.any(|set| {
                 set.all()

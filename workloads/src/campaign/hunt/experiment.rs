@@ -7,8 +7,8 @@ use nemesis::Span;
 use nemesis::plan::{FaultPlan, FaultStep};
 use serde::{Deserialize, Serialize};
 
-use super::args::Flags;
 use super::executed::Executed;
+use super::load::Load;
 use super::observe::Observation;
 use crate::campaign::{Trial, Verdict};
 use crate::config::schedule::STREAM;
@@ -51,8 +51,7 @@ pub(super) struct Experiment {
     pub(super) workload: String,
     pub(super) nodes: u8,
     pub(super) seed: u64,
-    /// The flags that shape the load.
-    pub(super) load: Flags,
+    pub(super) load: Load,
     pub(super) length: Span,
     pub(super) faults: Faults,
 }
@@ -131,7 +130,7 @@ impl Entry {
     pub(super) fn assumed(experiment: Experiment, took: Duration) -> Self {
         Self {
             trial: Trial {
-                arguments: Vec::new(),
+                digest: String::new(),
                 seed: experiment.seed,
                 verdict: Verdict::Valid,
                 anomaly: None,

@@ -74,9 +74,7 @@ impl FaultSet {
         triggers: bool,
         excluded: Vec<FaultSpec>,
     ) -> Result<Self> {
-        let spec = config
-            .placement
-            .spec(config.cluster, config.net, &config.system)?;
+        let spec = config.cluster_spec()?;
         let names = (spec.nodes()).unwrap_or_else(|| (1..=config.nodes).map(NodeId::numbered).collect());
         let mut all = config.families.concat();
         // Storms and holds have lists of their own.

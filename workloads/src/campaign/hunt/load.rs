@@ -1,18 +1,21 @@
 //! Chooses the load of a run: its rate, its clients and its mix of operations.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
+use serde::{Deserialize, Serialize};
 
-use super::args::Flags;
 use super::experiment::Random;
 use super::pace::Pace;
 use super::space::{Space, Supported};
 use super::timeline::log_uniform;
 use super::timeouts;
-use crate::config::storm;
+use crate::config::{Flag, RunSpec, storm, text};
+use crate::generator::{Arrivals, KeyChoice};
 use crate::system::is_read;
+use crate::workload::{Reserved, Weighed};
 
 /// Workloads that draw each operation at random, so that any mix of them is a fair test. The others follow a script.
 const RANDOM: [&str; 8] = [
@@ -122,110 +125,183 @@ pub(super) fn rate(
         .map_or(1.0, |random| log_uniform(0.5..2.0, random));
     // A rate in the system file is an upper limit. A simulated run is limited to the configured rate too: its guest
     // machine keeps up with any rate in simulated time, but a higher rate takes more real time.
-    let is_limited = space.pins.contains_key("rate") || config.simulation.is_some();
+    let is_limited = !space.pins.omits(Flag::Rate) || config.simulation.is_some();
     let limit = if is_limited { config.rate } else { f64::INFINITY };
     (wanted * factor).min(pace.capacity * share).ceil().min(limit)
 }
 
-/// Returns the command-line flags for a load at `pace.rate`. A repeated run passes `random` to vary them.
-pub(super) fn flags(
+/// The fields of a run's spec that the search has chosen for its load.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(super) struct Load {
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) rate: Option<f64>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) concurrency: Option<usize>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) keys: Option<usize>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) arrivals: Option<Arrivals>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) key_distribution: Option<KeyChoice>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) ops_per_key: Option<u32>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) timeout: Option<Duration>,
+    #[serde(with = "text", skip_serializing_if = "Vec::is_empty")]
+    pub(super) reserve: Vec<Reserved>,
+    #[serde(with = "text", skip_serializing_if = "Vec::is_empty")]
+    pub(super) weights: Vec<Weighed>,
+    #[serde(with = "text", skip_serializing_if = "Vec::is_empty")]
+    pub(super) param: Vec<(String, String)>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) check_gap: Option<Duration>,
+    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
+    pub(super) quiet_period: Option<Duration>,
+}
+
+impl Load {
+    /// Sets the fields of `spec` that the user has left open.
+    pub(super) fn apply(&self, spec: &mut RunSpec) {
+        fn fill<T>(omitted: &mut BTreeSet<Flag>, flag: Flag, field: &mut T, value: Option<T>) {
+            if let Some(value) = value.filter(|_| omitted.remove(&flag)) {
+                *field = value;
+            }
+        }
+        let open = &mut spec.omitted;
+        // Phases, weights and reserved clients constrain each other, the rate and the number of clients.
+        if spec.phases.is_empty() {
+            fill(open, Flag::Rate, &mut spec.rate, self.rate);
+        }
+        if spec.reserve.is_empty() {
+            fill(open, Flag::Concurrency, &mut spec.concurrency, self.concurrency);
+        }
+        if spec.phases.is_empty() && spec.weights.is_empty() && spec.reserve.is_empty() {
+            (spec.weights, spec.reserve) = (self.weights.clone(), self.reserve.clone());
+        }
+        fill(open, Flag::Keys, &mut spec.keys, self.keys);
+        fill(open, Flag::Arrivals, &mut spec.arrivals, self.arrivals);
+        fill(
+            open,
+            Flag::KeyDistribution,
+            &mut spec.key_choice,
+            self.key_distribution,
+        );
+        fill(
+            open,
+            Flag::OpsPerKey,
+            &mut spec.operations_per_key,
+            self.ops_per_key,
+        );
+        fill(open, Flag::Timeout, &mut spec.timeout, self.timeout);
+        spec.check_gap = spec.check_gap.or(self.check_gap);
+        spec.quiet_period = spec.quiet_period.or(self.quiet_period);
+        if spec.param.is_empty() {
+            spec.param.clone_from(&self.param);
+        }
+    }
+}
+
+/// Returns a load at `pace.rate`. A repeated run passes `random` to vary it.
+pub(super) fn choose(
     space: &Space,
     workload: &Supported,
     style: Style,
     pace: &Pace,
     nodes: u8,
     random: Option<&mut Random>,
-) -> Flags {
+) -> Load {
+    let mut picker = Picker(random);
     let mut load = Load {
-        flags: Flags::from([("rate".to_owned(), ((pace.rate * 1e3).round() / 1e3).to_string())]),
-        random,
+        rate: Some((pace.rate * 1e3).round() / 1e3),
+        ..Load::default()
     };
     if style.is_usual() {
-        return load.flags;
+        return load;
     }
     let is_storm = matches!(style, Style::Storm | Style::Saves);
     // A client program is a process for each client, which is slow to start. Transactions need many to interleave.
     let mut clients = match space.has_client_program && !workload.is_transactional() {
-        true => load.pick(&[12, 12, 6, 30]),
-        false if space.has_client_program => load.pick(&[30, 30, 12]),
+        true => picker.pick(&[12, 12, 6, 30]),
+        false if space.has_client_program => picker.pick(&[30, 30, 12]),
         false if is_storm && workload.workload.model() == "kv" => storm::CLIENTS.into(),
-        false => load.pick(&[30, 30, 30, 12, 4, 60]),
+        false => picker.pick(&[30, 30, 30, 12, 4, 60]),
     };
     if pace.rate > pace.capacity {
         clients = clients.min(((pace.capacity * LATENCY_S) as usize).max(2 * usize::from(nodes)));
     }
-    let clients = (space.pins.get("concurrency").and_then(|it| it.parse().ok())).unwrap_or(clients);
-    load.set("concurrency", &[clients]);
+    if !space.pins.omits(Flag::Concurrency) {
+        clients = space.pins.concurrency;
+    }
+    load.concurrency = Some(clients);
     let style = match style {
         Style::Fill | Style::Flood | Style::Saves => Style::Writes,
         style => style,
     };
-    let keys = load.pick(if style == Style::Races {
+    let keys = picker.pick(if style == Style::Races {
         &[4, 2, 3, 6]
     } else {
         &[10, 10, 4, 40]
     });
-    load.set("keys", &[keys]);
+    load.keys = Some(keys);
     if style == Style::Races {
         // The create workload has bursts of its own.
         if workload.workload.name() != "create" {
-            load.set("arrivals", &["burst:10", "burst:30", "even", "stagger"]);
+            use Arrivals::{Burst, Even, Stagger};
+            load.arrivals = Some(picker.pick(&[Burst(10), Burst(30), Even, Stagger]));
         }
     } else {
-        load.set("key-distribution", &["uniform", "uniform", "zipf"]);
+        use KeyChoice::{Uniform, Zipf};
+        load.key_distribution = Some(picker.pick(&[Uniform, Uniform, Zipf(1.0)]));
     }
     if RANDOM.contains(&workload.workload.name()) {
         // Retiring keys early makes it less likely that a lost write is overwritten.
         let appends = workload.operations.iter().any(|f| matches!(*f, "append" | "add"));
         let operations = match style {
-            Style::Writes | Style::WritesOnly if !appends => load.pick(&[40, 40, 100]),
-            _ => load.pick(&[400, 400, 100, 40]),
+            Style::Writes | Style::WritesOnly if !appends => picker.pick(&[40, 40, 100]),
+            _ => picker.pick(&[400, 400, 100, 40]),
         };
-        let within_life = (pace.rate.min(pace.capacity) * KEY_LIFE_S / f64::from(keys)) as u32;
+        let within_life = (pace.rate.min(pace.capacity) * KEY_LIFE_S / keys as f64) as u32;
         // A counter's own keys are short-lived already.
         if workload.workload.name() != "counter" {
-            load.set("ops-per-key", &[operations.min(within_life.max(10))]);
+            load.ops_per_key = Some(operations.min(within_life.max(10)));
         }
     }
     if RANDOM.contains(&workload.workload.name()) || is_storm && space.is_for_storms(workload) {
-        load.mix(style, &workload.operations, usize::from(nodes), clients);
+        load.reserve
+            .extend(readers(&workload.operations, nodes.into(), clients).filter(|_| style == Style::Readers));
+        load.weights = picker.weights(style, &workload.operations);
     }
     if is_storm || style == Style::Readers {
         // A request that waits at a paused leader is answered when it resumes.
-        load.set("timeout", &["2s", "2s", "5s", "10s"]);
+        load.timeout = Some(Duration::from_secs(picker.pick(&[2, 2, 5, 10])));
     }
-    load.flags
+    load
 }
 
-struct Load<'a> {
-    flags: Flags,
-    /// `None` unless the load is varied.
-    random: Option<&'a mut Random>,
+/// The clients that only read, if there are enough for each node to have one.
+fn readers(operations: &[&str], nodes: usize, clients: usize) -> Option<Reserved> {
+    let read = operations.iter().find(|f| is_read(f))?;
+    (clients >= 2 * nodes).then(|| Reserved {
+        // Clients are assigned to the nodes in turn.
+        clients: (clients / 3).max(nodes) / nodes * nodes,
+        f: (*read).to_owned(),
+    })
 }
 
-impl Load<'_> {
+/// Chooses among values. It has a generator only if the load is varied.
+struct Picker<'a>(Option<&'a mut Random>);
+
+impl Picker<'_> {
     /// The first choice, or any if the load is varied.
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        let any = self.random.as_mut().and_then(|random| choices.choose(random));
+        let any = self.0.as_mut().and_then(|random| choices.choose(random));
         *any.unwrap_or(&choices[0])
     }
 
-    fn set<T: Copy + ToString>(&mut self, flag: &str, choices: &[T]) {
-        let value = self.pick(choices).to_string();
-        self.flags.insert(flag.to_owned(), value);
-    }
-
-    /// Sets which clients send which of the `operations`, and how often.
-    fn mix(&mut self, style: Style, operations: &[&str], nodes: usize, clients: usize) {
-        let read = operations.iter().find(|f| is_read(f));
-        if let (Style::Readers, Some(read)) = (style, read)
-            && clients >= 2 * nodes
-        {
-            // Clients are assigned to the nodes in turn.
-            let readers = (clients / 3).max(nodes) / nodes * nodes;
-            self.set("reserve", &[format!("{readers}:{read}").as_str()]);
-        }
-        let shuffled = style != Style::Storm && self.random.as_mut().is_some_and(|it| it.random_bool(0.3));
+    /// How often each of the `operations` is sent. Empty for the workload's own mix.
+    fn weights(&mut self, style: Style, operations: &[&str]) -> Vec<Weighed> {
+        let shuffled = style != Style::Storm && self.0.as_mut().is_some_and(|it| it.random_bool(0.3));
         let mut weights = Vec::new();
         for f in operations {
             let weight = match (style, *f) {
@@ -233,12 +309,15 @@ impl Load<'_> {
                 // Prefer appends: a later write never overwrites one, so its loss is always noticed.
                 (Style::Writes | Style::WritesOnly, "append" | "add") => 12,
                 (Style::Writes | Style::WritesOnly, "set") => 4,
-                (Style::Writes | Style::WritesOnly, f) => 1 + u32::from(is_read(f)),
+                (Style::Writes | Style::WritesOnly, f) => 1 + u16::from(is_read(f)),
                 _ if shuffled => self.pick(&[1, 3, 10]),
-                _ => return,
+                _ => return Vec::new(),
             };
-            weights.push(format!("{f}:{weight}"));
+            weights.push(Weighed {
+                f: (*f).to_owned(),
+                weight,
+            });
         }
-        self.set("weights", &[weights.join(",").as_str()]);
+        weights
     }
 }

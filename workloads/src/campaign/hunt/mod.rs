@@ -46,7 +46,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-pub(crate) use args::{Flags, HuntArgs};
+pub(crate) use args::HuntArgs;
 pub(crate) use pods::Pods;
 
 use super::experiment::Subject;
@@ -56,7 +56,7 @@ use super::{
     Attempts, Edition, Executor, Finished, Job, Journal, Limit, Ran, STOPPED, Strategy, Trial, Verdict, bugs,
     keep, soak, timeout_of,
 };
-use crate::config::{Settings, fuse_error};
+use crate::config::{Flag, LONGEST_LOAD, RunSpec, Settings, fuse_error, workload};
 use crate::record::folder::{folders, write_whole};
 use crate::record::owned;
 use crate::verdict::Grade;
@@ -98,22 +98,20 @@ const WHOLE_RUNS: usize = 5;
 pub(crate) struct Hunt {
     args: HuntArgs,
     space: Space,
-    store: PathBuf,
     crash: Option<crash::Planned>,
     /// With `--on kubernetes`, the pods that search instead of this process.
-    pub(crate) pods: Option<Pods>,
+    pods: Option<Pods>,
 }
 
 impl Hunt {
-    /// Validates the settings. `typed` are the flags of `run` that the user gave.
-    pub(crate) fn new(args: HuntArgs, typed: &Flags, store: PathBuf) -> Result<Self> {
+    /// Validates the settings. `typed` has the flags of `run` that the user gave.
+    pub(crate) fn new(args: HuntArgs, typed: &RunSpec, pods: Option<Pods>) -> Result<Self> {
         let space = Space::new(typed, &args)?;
         Ok(Self {
             crash: crash::Planned::new(&args, typed, &space),
             args,
             space,
-            store,
-            pods: None,
+            pods,
         })
     }
 
@@ -165,14 +163,13 @@ impl Hunt {
     /// The settings that must match for a hunt to resume.
     fn settings(&self) -> Vec<String> {
         let args = &self.args;
-        let mut settings = args::words(&self.space.pins);
-        settings.extend([
+        vec![
+            self.space.pins.digest(),
             format!("seed {}", args.seed),
             format!("faults {}", self.space.config.nemesis.join(",")),
             format!("except {}", args.except.join(",")),
             format!("triggers {}", !args.no_triggers),
-        ]);
-        settings
+        ]
     }
 
     /// Opens or creates the hunt's directory.
@@ -187,7 +184,7 @@ impl Hunt {
             .cloned()
             .collect();
         let out = (self.args.out.clone())
-            .unwrap_or_else(|| soak::named_folder(&self.store, "hunt", &self.name(), &marks));
+            .unwrap_or_else(|| soak::named_folder(&self.space.pins.store, "hunt", &self.name(), &marks));
         let stages = [crash::FOLDER, started::FOLDER, crate::record::functions::FILE];
         let outputs = [
             "trials.jsonl",
@@ -227,75 +224,57 @@ impl Hunt {
 
     /// The settings for an experiment, whose plan is written to `plan`. `left` is the time available for it.
     fn configure(&self, experiment: &Experiment, plan: &Path, left: Duration) -> Result<Settings> {
-        let mut pins = self.space.pins.clone();
+        let mut spec = self.space.pins.clone();
         // Let the experiment's rate override that of the system file, which was already applied as an upper limit. A
         // `--rate` on the command line still wins.
-        pins.retain(|name, _| {
-            name != "rate" || self.space.is_rate_typed || !experiment.load.contains_key(name)
-        });
-        let mut flags = experiment.load.clone();
-        // These flags constrain each other, so one given by the user replaces its whole group.
-        for group in [
-            ["phases", "rate", "weights", "reserve"].as_slice(),
-            &["weights", "reserve"],
-            &["reserve", "weights", "concurrency"],
-        ] {
-            if pins.contains_key(group[0]) {
-                flags.retain(|name, _| !group.contains(&name.as_str()));
-            }
+        if !self.space.is_rate_typed && experiment.load.rate.is_some() {
+            spec.omitted.insert(Flag::Rate);
         }
-        let faults = match (&experiment.faults, experiment.plan()) {
-            (Faults::Paced(name), _) => ("nemesis", name.clone()),
-            (_, None) => ("nemesis", "none".to_owned()),
-            (_, Some(steps)) => {
-                write_whole(plan, steps.to_json().as_bytes())?;
-                ("plan", plan.display().to_string())
-            }
-        };
-        let chosen = [
-            faults,
-            ("workload", experiment.workload.clone()),
-            ("nodes", experiment.nodes.to_string()),
-            ("seed", experiment.seed.to_string()),
-        ];
+        spec.check_gap = spec
+            .check_gap
+            .or((!experiment.later.is_empty()).then_some(chain::CHECK_GAP));
+        experiment.load.apply(&mut spec);
+        spec.give(Flag::Workload).workload = workload(&experiment.workload).map_err(anyhow::Error::msg)?;
+        spec.give(Flag::Nodes).nodes = experiment.nodes.into();
+        spec.give(Flag::Seed).seed = experiment.seed;
         let (length, is_exercise) = (
             experiment.length.0,
             experiment.workload == crate::exercise::EXERCISE,
         );
+        match (&experiment.faults, experiment.plan()) {
+            (_, Some(steps)) => {
+                write_whole(spec.plan_file.insert(plan.to_owned()), steps.to_json().as_bytes())?
+            }
+            // That workload has faults of its own.
+            _ if is_exercise => {}
+            (Faults::Paced(names), _) => {
+                spec.give(Flag::Nemesis).nemesis = names.split(',').map(str::to_owned).collect();
+            }
+            (Faults::Planned(_), None) => spec.give(Flag::Nemesis).nemesis.clear(),
+        }
         // A fault plan sets the run's length itself, and a run of the default length needs no `--time-limit`. Both only
         // get a limit on how far the load may be extended.
-        let (limit, time) = match experiment.plan() {
-            Some(_) => ("extend-to", left.clamp(length, length * 2 + EXTENSION)),
-            None if experiment.script().is_some() => {
-                ("extend-to", left.min(crate::config::LONGEST_LOAD).max(length))
-            }
-            None if length == DEFAULT_RUN && is_exercise => ("extend-to", left.clamp(length, length * 2)),
+        let longest = match experiment.plan() {
+            Some(_) => Some(left.clamp(length, length * 2 + EXTENSION)),
+            None if experiment.script().is_some() => Some(left.min(LONGEST_LOAD).max(length)),
+            None if length == DEFAULT_RUN && is_exercise => Some(left.clamp(length, length * 2)),
             None if length == DEFAULT_RUN => {
-                let most = (self.args.budget() / DEFAULT_SHARE).min(crate::config::LONGEST_LOAD);
-                ("extend-to", left.min(most).max(length))
+                let most = (self.args.budget() / DEFAULT_SHARE).min(LONGEST_LOAD);
+                Some(left.min(most).max(length))
             }
-            None => ("time-limit", length),
+            None => None,
         };
-        flags.insert(limit.to_owned(), nemesis::Span(whole_millis(time)).to_string());
-        if !experiment.later.is_empty() {
-            flags.insert(
-                "check-gap".to_owned(),
-                nemesis::Span(chain::CHECK_GAP).to_string(),
-            );
+        spec.extend_to = spec.extend_to.or(longest.map(whole_millis));
+        if longest.is_none() && spec.open_ended {
+            (spec.time_limit, spec.open_ended) = (whole_millis(length), false);
         }
         // All runs are traced, so that the report can say which functions never ran.
         let pattern = self.space.config.function_pattern();
         let pattern = pattern.filter(|_| self.space.sizes[0].may_hold_functions);
-        flags.extend(pattern.map(|it| ("functions".to_owned(), it.to_owned())));
+        spec.functions = spec.functions.or(pattern.map(str::to_owned));
         // Tracing writes needs the simulated disk. If power failures are skipped, the system may not work on that disk.
-        if !self.space.skipped.iter().any(|(name, _)| name == "power-failure") {
-            flags.insert("trace-writes".to_owned(), String::new());
-        }
-        flags.extend(pins);
-        flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
-        // That workload has faults of its own.
-        flags.retain(|name, _| !is_exercise || name != "nemesis");
-        args::configure(&self.space.config.system, &flags)
+        spec.trace_writes |= !self.space.skipped.iter().any(|(name, _)| name == "power-failure");
+        Settings::for_system(self.space.config.system.clone(), &spec)
     }
 }
 
@@ -624,7 +603,7 @@ impl RunningHunt<'_> {
         let is_untried = !sizes.is_empty() && !sizes.contains(&experiment.nodes);
         let job = Job {
             label: summary::label(&experiment),
-            arguments: config.arguments(),
+            spec: Some(config.spec.clone()),
             estimate: search.cost(&experiment),
             timeout: timeout_of(&config),
             // A guest's startup is measured in simulated time.

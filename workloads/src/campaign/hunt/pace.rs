@@ -98,7 +98,7 @@ impl Pace {
 }
 
 fn has_usual_settings(run: &Entry) -> bool {
-    !run.experiment.load.contains_key("param")
+    run.experiment.load.param.is_empty()
 }
 
 fn slowest_failover(past: &[Entry]) -> Option<Duration> {

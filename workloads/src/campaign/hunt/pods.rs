@@ -18,7 +18,7 @@ use crate::record::owned;
 #[derive(Debug)]
 pub(crate) struct Pods {
     pub(crate) options: JobOptions,
-    /// The flags that each pod's hunt gets, besides its seed and its directory.
+    /// The flags that each pod's hunt gets, besides its system, its seed and its directory.
     pub(crate) flags: Vec<String>,
 }
 
@@ -27,10 +27,15 @@ impl Pods {
     pub(super) fn run(&self, hunt: &Hunt) -> Result<u8> {
         let remote = self.remote(hunt)?;
         let edition = Edition {
-            settings: [&self.flags[..], &remote.settings()].concat(),
+            settings: [
+                &self.flags[..],
+                std::slice::from_ref(&hunt.space.config.system_name),
+                &remote.settings(),
+            ]
+            .concat(),
             programs: remote.inputs.digests.clone(),
         };
-        let named = || soak::named_folder(&hunt.store, "hunt", &hunt.name(), &edition.settings);
+        let named = || soak::named_folder(&hunt.space.pins.store, "hunt", &hunt.name(), &edition.settings);
         let out = hunt.args.out.clone().unwrap_or_else(named);
         let seeds = (0..self.options.parallel).map(|more| hunt.args.seed.wrapping_add(more.into()));
         let orders = |out: &Path| {
@@ -109,6 +114,8 @@ impl Pods {
         let folder = PathBuf::from(format!("seed-{seed}"));
         let own = [
             "hunt",
+            "--system",
+            &remote.inputs.relocate(&hunt.space.config.system_name),
             "--seed",
             &seed.to_string(),
             "--out",
@@ -127,7 +134,8 @@ impl Pods {
         Order {
             key: remote.key(&arguments),
             name: format!("seed {seed}"),
-            arguments: remote.inputs.relocate(arguments),
+            spec: None,
+            arguments,
             estimate: Duration::ZERO,
             timeout: hunt.args.budget() + hunt.args.reduction.reduce_budget * reductions + margin,
             folder: Some(folder),
@@ -171,7 +179,7 @@ fn trial(seed: u64, ran: &Ran, out: &Path) -> Trial {
     let sentence = text(&finding["sentence"]).or(text(&summary["sentence"]));
     let sentence = sentence.unwrap_or_else(|| ran.last_words.clone());
     Trial {
-        arguments: Vec::new(),
+        digest: String::new(),
         seed,
         verdict: match (ran.code, summary["verdict"].as_str()) {
             // A hunt that is killed while it reduces has written its finding.

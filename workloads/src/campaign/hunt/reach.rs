@@ -236,9 +236,8 @@ fn settings(space: &Space, past: &[Entry], more: &str) -> Option<Row> {
         let others = system.vary.of(name).into_iter().filter(|value| value != default);
         all.extend(others.map(|value| format!("{name}={value}")));
     }
-    let drawn =
-        (past.iter().filter(|it| it.is_conclusive())).filter_map(|it| it.experiment.load.get("param"));
-    let drawn = BTreeSet::from_iter(drawn.flat_map(|params| params.split(';')));
+    let drawn = (past.iter().filter(|it| it.is_conclusive())).flat_map(|it| &it.experiment.load.param);
+    let drawn = BTreeSet::from_iter(drawn.map(|(name, value)| format!("{name}={value}")));
     Row::of_list("settings", all, |setting| drawn.contains(setting), more)
 }
 

@@ -2,20 +2,19 @@
 
 use nemesis::FaultSpec;
 
-use super::args::{Flags, configure};
 use super::faults::{FaultSet, Runnable};
-use crate::config::Settings;
+use crate::config::{Flag, RunSpec, Settings};
 use crate::system::scenario::{PREFIX, built_in};
 
-/// Gives `set` the scenarios that the run `config` with these `flags` allows. Returns the user's other ones, each with
+/// Gives `set` the scenarios that the run `config` with this `spec` allows. Returns the user's other ones, each with
 /// the reason.
-pub(super) fn add_scenarios(set: &mut FaultSet, flags: &Flags, config: &Settings) -> Vec<(String, String)> {
+pub(super) fn add_scenarios(set: &mut FaultSet, spec: &RunSpec, config: &Settings) -> Vec<(String, String)> {
     let (system, mut refused) = (&config.system, Vec::new());
     let runnable = |name: &String, is_allowed: &dyn Fn(&FaultSpec) -> bool| {
-        let mut flags = flags.clone();
-        flags.insert("nemesis".to_owned(), format!("{PREFIX}{name}"));
-        flags.insert("workload".to_owned(), config.workload.name().to_owned());
-        let run = configure(system, &flags).map_err(|error| format!("{error:#}"))?;
+        let mut spec = spec.clone();
+        spec.give(Flag::Nemesis).nemesis = vec![format!("{PREFIX}{name}")];
+        spec.give(Flag::Workload).workload = config.workload;
+        let run = Settings::for_system(system.clone(), &spec).map_err(|error| format!("{error:#}"))?;
         let script = run
             .families
             .iter()

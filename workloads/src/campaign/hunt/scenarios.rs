@@ -47,7 +47,7 @@ pub(super) const DEFAULT_SHARE: u32 = 3;
 /// How long [`measure`] leaves the system alone, to see which rate it serves.
 const CALM: Duration = Duration::from_secs(2);
 /// The `--quiet-period` of [`restart`] and [`lull`].
-pub(super) const QUIET_PERIOD: &str = "1s";
+pub(super) const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// The minimum length of [`actions`]. An operator action ends almost at once, so it takes many before one races with a
 /// client's operation.
 const ACTIONS: Duration = Duration::from_secs(8);
@@ -113,7 +113,7 @@ pub(super) fn lull(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 fn with_quiet_periods(plan: &mut Timeline<'_>, faults: &[FaultSpec]) -> Option<()> {
-    let (mut deck, Span(quiet)) = (plan.deck(faults.to_vec()), QUIET_PERIOD.parse().ok()?);
+    let (mut deck, quiet) = (plan.deck(faults.to_vec()), QUIET_PERIOD);
     while plan.has_time() {
         plan.inject(deck.next()?);
         plan.now += quiet;

@@ -8,11 +8,13 @@ use nemesis::backend::lab::MAX_NODES;
 use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
-use super::args::{Flags, HuntArgs, configure};
+use super::args::HuntArgs;
 use super::faults::{FaultSet, is_damage};
 use super::runnable;
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
-use crate::config::{LeftOut, SHAPING_FLAGS, Settings, duration, of_a_dependency, prefers_write_once};
+use crate::config::{
+    ClusterKind, Flag, LeftOut, RunSpec, Settings, of_a_dependency, prefers_write_once, workload,
+};
 use crate::system::{System, nearest};
 use crate::workload::{AnyWorkload, LoadOptions, Stress, WRITE_ONCE, Workload};
 
@@ -55,8 +57,8 @@ impl Supported {
 /// Everything that a hunt chooses from.
 #[derive(Debug)]
 pub(super) struct Space {
-    /// The flags that every run gets.
-    pub(super) pins: Flags,
+    /// The spec that every run starts from. The search chooses what it omits.
+    pub(super) pins: RunSpec,
     /// Whether the command line sets the rate. That of the system file is among the pins too.
     pub(super) is_rate_typed: bool,
     pub(super) budget: Duration,
@@ -74,30 +76,29 @@ pub(super) struct Space {
 
 impl Space {
     /// The search space, restricted by the user's flags (`typed`) and the exclusions.
-    pub(super) fn new(typed: &Flags, args: &HuntArgs) -> Result<Self> {
-        let mut system = System::find(typed.get("system").map_or("kvnode", String::as_str))?;
+    pub(super) fn new(typed: &RunSpec, args: &HuntArgs) -> Result<Self> {
+        let mut system = System::find(&typed.system_name)?;
         // Take the exclusions out of the system file. The hunt applies them itself, because it uses more faults than a
         // run does.
         let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
-        let is_rate_typed = typed.contains_key("rate") || typed.contains_key("phases");
-        let (mut typed, usual) = (typed.clone(), &system.defaults.load);
-        for (flag, value) in [
-            ("rate", usual.rate),
-            ("concurrency", usual.concurrency.map(f64::from)),
-        ] {
-            if let Some(value) = value.filter(|_| flag != "rate" || !typed.contains_key("phases")) {
-                typed.entry(flag.to_owned()).or_insert(value.to_string());
-            }
+        let is_rate_typed = !typed.omits(Flag::Rate) || !typed.phases.is_empty();
+        let (mut pins, usual) = (typed.clone(), &system.defaults.load);
+        if let Some(rate) = usual.rate.filter(|_| !is_rate_typed) {
+            pins.give(Flag::Rate).rate = rate;
         }
-        let typed = &typed;
+        if let Some(clients) = usual.concurrency.filter(|_| typed.omits(Flag::Concurrency)) {
+            pins.give(Flag::Concurrency).concurrency = clients.into();
+        }
         // `--time-limit` applies only to the search's runs: a short probe run could not fit the standard faults.
-        let mut probe = typed.clone();
-        probe.remove("time-limit");
+        let mut probe = pins.clone();
+        (probe.time_limit, probe.open_ended) = (RunSpec::default().time_limit, true);
 
         let (mut usable, mut refusal) = (Vec::new(), None);
         for nodes in sizes(typed, &system) {
             let mut probe = probe.clone();
-            probe.extend(nodes.map(|nodes| ("nodes".to_owned(), nodes.to_string())));
+            if let Some(nodes) = nodes {
+                probe.give(Flag::Nodes).nodes = nodes.into();
+            }
             match main_run(&system, &probe, &except) {
                 Ok(run) => usable.push((probe, run)),
                 Err(error) => refusal = refusal.or(Some(error)),
@@ -107,7 +108,7 @@ impl Space {
             return Err(refusal.expect("some size was tried"));
         };
         let excluded = excluded_faults(&except, &config)?;
-        let chosen = typed.contains_key("nemesis");
+        let chosen = !typed.omits(Flag::Nemesis);
         let sets = (usable.iter())
             .map(|(_, config)| FaultSet::of(config, chosen, !args.no_triggers, excluded.clone()));
         let mut sizes: Vec<FaultSet> = sets.collect::<Result<_>>()?;
@@ -148,7 +149,7 @@ impl Space {
                 LeftOut::Everything => Some(("faults".to_owned(), left.reason())),
                 _ => None,
             });
-        let is_alone = !typed.contains_key("nodes") && config.nodes == 1 && system.scope.nodes.is_empty();
+        let is_alone = typed.omits(Flag::Nodes) && config.nodes == 1 && system.scope.nodes.is_empty();
         let alone = "the system file does not say how they find each other; use --nodes";
         let notes = is_alone
             .then(|| ("several nodes".to_owned(), alone.to_owned()))
@@ -165,15 +166,14 @@ impl Space {
                 .iter()
                 .any(|it| it.operations.contains(&f) || it.workload.needs(f))
         };
-        if config.own.is_none() && !typed.contains_key("workload") {
+        if config.own.is_none() && typed.omits(Flag::Workload) {
             let unsent = BASIC
                 .into_iter()
                 .filter(|f| system.operation.contains_key(*f) && !is_sent(f));
             let why = "no workload of this hunt sends it; see `workloads list`";
             refused.extend(unsent.map(|f| (format!("operation {f}"), why.to_owned())));
         }
-        let mut pins = typed.clone();
-        pins.remove("nemesis");
+        pins.omit_faults();
         Ok(Self {
             workloads,
             skipped: notes
@@ -217,7 +217,7 @@ impl Space {
         let config = &self.config;
         let is_replaced = |main| prefers_write_once(main, config.consistency.as_deref(), &config.system);
         supported.workload.built_in() == Some(&WRITE_ONCE)
-            && !SHAPING_FLAGS.iter().any(|flag| self.pins.contains_key(*flag))
+            && !self.pins.shapes_workload()
             && config.workload.built_in().is_some_and(is_replaced)
     }
 
@@ -239,7 +239,7 @@ impl Space {
 
     /// The length of every run, if the user gave one.
     pub(super) fn length(&self) -> Option<Duration> {
-        duration(self.pins.get("time-limit")?).ok()
+        (!self.pins.open_ended).then_some(self.pins.time_limit)
     }
 }
 
@@ -248,15 +248,15 @@ pub(super) fn nodes(count: u8) -> String {
     format!("{count} node{}", if count == 1 { "" } else { "s" })
 }
 
-/// The names of the faults of the run `config`, whose flags are `flags`, without those that `set` excludes. Damage is
+/// The names of the faults of the run `config`, which was made from `spec`, without those that `set` excludes. Damage is
 /// left to its own scenario, which confines it to one node.
-fn standard_faults(set: &FaultSet, flags: &Flags, config: &Settings) -> Vec<String> {
+fn standard_faults(set: &FaultSet, spec: &RunSpec, config: &Settings) -> Vec<String> {
     let is_allowed =
         |run: &Settings| (run.families.iter().flatten()).all(|fault| set.permits(fault) && !is_damage(fault));
     let is_allowed_alone = |name: &String| {
-        let mut flags = flags.clone();
-        flags.insert("nemesis".to_owned(), name.clone());
-        run_of(&config.system, &flags, config.workload.name()).is_ok_and(|run| is_allowed(&run))
+        let mut spec = spec.clone();
+        spec.give(Flag::Nemesis).nemesis = vec![name.clone()];
+        run_of(&config.system, &spec, config.workload.name()).is_ok_and(|run| is_allowed(&run))
     };
     let mut names = config.nemesis.clone();
     if !is_allowed(config) {
@@ -268,10 +268,7 @@ fn standard_faults(set: &FaultSet, flags: &Flags, config: &Settings) -> Vec<Stri
 /// The faults that the names stand for; names of workloads stand for none.
 fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>> {
     let (system, deployment) = (&config.system, &config.system.deployment);
-    let dependencies = config
-        .placement
-        .spec(config.cluster, config.net, system)?
-        .dependencies(system, MAX_NODES);
+    let dependencies = config.cluster_spec()?.dependencies(system, MAX_NODES);
     let mut excluded = Vec::new();
     for name in names.iter().filter(|name| !is_workload(name, system)) {
         let found = deployment
@@ -297,39 +294,36 @@ fn is_workload(name: &str, system: &System) -> bool {
 }
 
 /// The values of `--nodes` to try; `None` leaves the flag unchanged.
-fn sizes(typed: &Flags, system: &System) -> Vec<Option<u8>> {
-    let elsewhere = typed
-        .get("cluster")
-        .is_some_and(|kind| kind != "lab" && kind != "loopback")
-        || typed.contains_key("endpoints");
-    if elsewhere || typed.contains_key("nodes") {
+fn sizes(typed: &RunSpec, system: &System) -> Vec<Option<u8>> {
+    let elsewhere = typed.cluster_kind() != ClusterKind::Lab || !typed.placement.endpoints.is_empty();
+    if elsewhere || !typed.omits(Flag::Nodes) {
         return vec![None];
     }
     system.sizes().into_iter().map(Some).collect()
 }
 
 /// The run of this workload, if the system supports it under its consistency model.
-fn run_of(system: &System, flags: &Flags, workload: &str) -> Result<Settings> {
-    let mut flags = flags.clone();
-    flags.insert("workload".to_owned(), workload.to_owned());
-    configure(system, &flags)
+fn run_of(system: &System, spec: &RunSpec, name: &str) -> Result<Settings> {
+    let mut spec = spec.clone();
+    spec.give(Flag::Workload).workload = workload(name).map_err(anyhow::Error::msg)?;
+    Settings::for_system(system.clone(), &spec)
 }
 
 /// A run of the workload that the user gave, or else of the best one that the system supports.
-fn main_run(system: &System, flags: &Flags, except: &[String]) -> Result<Settings> {
-    if flags.contains_key("workload") {
-        return configure(system, flags);
+fn main_run(system: &System, spec: &RunSpec, except: &[String]) -> Result<Settings> {
+    if !spec.omits(Flag::Workload) {
+        return Settings::for_system(system.clone(), spec);
     }
     let mut refusal = None;
     let usual = system.defaults.load.workload.as_deref();
     if let Some(name) = usual.filter(|name| !except.iter().any(|it| it == name)) {
-        return run_of(system, flags, name).or_else(|_| configure(system, flags));
+        return run_of(system, spec, name).or_else(|_| Settings::for_system(system.clone(), spec));
     }
     for name in MAIN
         .into_iter()
         .chain(AnyWorkload::all_of(system).map(AnyWorkload::name))
     {
-        match run_of(system, flags, name) {
+        match run_of(system, spec, name) {
             Ok(run) if !except.iter().any(|it| it == run.workload.name()) => return Ok(run),
             Ok(_) => {}
             Err(error) => refusal = refusal.or(Some(error)),
@@ -341,21 +335,21 @@ fn main_run(system: &System, flags: &Flags, except: &[String]) -> Result<Setting
     }
 }
 
-fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported> {
+fn workloads(spec: &RunSpec, main: &Settings, except: &[String]) -> Vec<Supported> {
     let system = &main.system;
-    let has_fixed_keys = flags.contains_key("ops-per-key");
+    let has_fixed_keys = !spec.omits(Flag::OpsPerKey);
     let runs = |workload: &AnyWorkload| {
-        !flags.contains_key("workload")
+        spec.omits(Flag::Workload)
             && *workload != main.workload
             // It checks no consistency model, so it is not what a user who names one asks for.
-            && (*workload != AnyWorkload::Exercise || !flags.contains_key("consistency"))
+            && (*workload != AnyWorkload::Exercise || spec.consistency.is_none())
             // With `--ops-per-key`, the system may have only the keys that the user's flags lead to. So skip the
             // workloads that choose their own keys.
             && (!has_fixed_keys || !workload.chooses_own_keys())
             // Membership workloads are not needed: the search adds membership changes to every workload.
             && !workload.is_about_members()
             && !except.iter().any(|name| name == workload.name())
-            && run_of(system, flags, workload.name()).is_ok_and(|config| config.workload == *workload)
+            && run_of(system, spec, workload.name()).is_ok_and(|config| config.workload == *workload)
     };
     let supported = |workload: AnyWorkload| {
         let options = LoadOptions::for_system(system, 0, main.keys, main.operations_per_key);

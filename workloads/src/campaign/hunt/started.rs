@@ -35,7 +35,7 @@ pub(super) fn finding(out: &Path, folder: &Path) -> Option<(Experiment, Ran)> {
     let subject = Subject::open(folder)
         .ok()
         .filter(|it| it.finding.known.is_none())?;
-    let experiment = serde_json::from_slice(&fs::read(path(out, subject.args.seed?)).ok()?).ok()?;
+    let experiment = serde_json::from_slice(&fs::read(path(out, subject.spec.seed)).ok()?).ok()?;
     let ran = Ran {
         code: Some(1),
         folder: Some(folder.to_owned()),

@@ -18,6 +18,7 @@ use crate::analysis::count;
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Results, Tally, Verdict};
+use crate::config::text::Text;
 use crate::record::functions::FunctionCoverage;
 use crate::verdict::search::{self, Conclusion, Contribution, End};
 use crate::verdict::situation::Situation;
@@ -575,7 +576,10 @@ pub(super) fn line(number: usize, entry: &Entry) -> String {
         label(&entry.experiment),
         observation.faults.values().sum::<usize>(),
         result(entry),
-        (entry.experiment.load.get("param")).map_or(String::new(), |params| format!("  ({params})"))
+        match entry.experiment.load.param.to_text() {
+            params if params.is_empty() => params,
+            params => format!("  ({params})"),
+        }
     )
 }
 

@@ -61,8 +61,9 @@ pub(super) struct Row {
     pub(super) prefers: fn(&Space, &Supported) -> bool,
     /// A workload that needs this kind of stress is first tried with this row.
     pub(super) offers: Option<Stress>,
-    /// Further flags of its runs.
-    pub(super) flags: &'static [(&'static str, &'static str)],
+    /// The `--check-gap` and the `--quiet-period` of its runs.
+    pub(super) check_gap: Option<Duration>,
+    pub(super) quiet_period: Option<Duration>,
     /// Returns how many runs it takes before the row counts as tried once.
     pub(super) turns: fn(&Space, &Pace, &[Entry]) -> usize,
     /// Whether it may share a run with other rows.
@@ -81,7 +82,8 @@ const SCENARIO: Row = Row {
     sizes: Sizes::Usual,
     prefers: |_, _| false,
     offers: None,
-    flags: &[],
+    check_gap: None,
+    quiet_period: None,
     turns: |_, _, _| 1,
     is_chained: true,
     is_continued: false,
@@ -121,14 +123,12 @@ const SWEEP: Row = Row {
 /// the run therefore reads the new keys through every node.
 const CHECKED_SWEEP: Row = Row {
     style: Style::Saves,
-    flags: &[("check-gap", "1200ms")],
+    check_gap: Some(Duration::from_millis(1200)),
     ..SWEEP
 };
 
 /// The row of the user's scenarios.
 const OWN: &str = "own";
-
-const QUIET_PERIOD: &[(&str, &str)] = &[("quiet-period", scenarios::QUIET_PERIOD)];
 
 /// The first row is the first run of a hunt.
 #[rustfmt::skip]
@@ -141,10 +141,10 @@ static TABLE: &[Row] = {
         Row { name: "role",          plan: Steps(scenarios::role), is_first: |_| true, turns: |space, _, _| space.sizes[0].roles.len(), ..ALONE },
         Row { name: "quiet",         plan: Any(scenarios::calm), style: Races, offers: Some(Stress::Races), ..CLASSIC },
         Row { name: "outage",        plan: Steps(scenarios::outage), style: Writes, sizes: UsualAndSingle, ..CLASSIC },
-        Row { name: "restart",       plan: Steps(scenarios::restart), flags: QUIET_PERIOD, ..CLASSIC },
+        Row { name: "restart",       plan: Steps(scenarios::restart), quiet_period: Some(scenarios::QUIET_PERIOD), ..CLASSIC },
         Row { name: "failover",      plan: Any(scenarios::failover), needs: Takeover, style: Readers, turns: failover_turns, is_continued: true, ..CLASSIC },
         Row { name: "lagging",       plan: Steps(scenarios::lagging), needs: Replicas, style: Fill, offers: Some(Stress::Lag), ..CLASSIC },
-        Row { name: "lull",          plan: Steps(scenarios::lull), needs: Replicas, flags: QUIET_PERIOD, ..CLASSIC },
+        Row { name: "lull",          plan: Steps(scenarios::lull), needs: Replicas, quiet_period: Some(scenarios::QUIET_PERIOD), ..CLASSIC },
         Row { name: "survey",        plan: Steps(scenarios::survey), is_continued: true, ..SCENARIO },
         Row { name: "built-in",      plan: Any(described::built_in_scenario), needs: Takeover, style: Storm, prefers: Space::is_for_storms, ..ALONE },
         Row { name: "membership",    plan: Steps(scenarios::membership), ..SCENARIO },

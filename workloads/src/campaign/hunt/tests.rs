@@ -16,7 +16,6 @@ use super::summary::HuntVerdict;
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::cli::{Command, Parsed};
-use crate::config::RunArgs;
 use crate::config::schedule::removes_leader;
 use crate::verdict::situation::Situation;
 
@@ -270,7 +269,7 @@ fn every_workload_and_scenario_has_a_turn_before_any_is_repeated() {
             hunt.space.workloads.len()
         );
         assert_eq!(turns(&first, Scenario("absence")).len(), 1);
-        let is_varied = |it: &Entry| it.experiment.load.contains_key("param");
+        let is_varied = |it: &Entry| !it.experiment.load.param.is_empty();
         let is_scenario = |it: &Entry| it.experiment.scenario.row().list == Some(List::Scenarios);
         let varied = first.iter().position(|it| is_scenario(it) && is_varied(it));
         let (before, after) = first.split_at(varied.expect("a varied scenario"));
@@ -298,7 +297,7 @@ fn classic_trials_come_first() {
         .iter()
         .find(|it| it.reached(Scenario("restart")))
         .expect("tried");
-    assert!(restart.experiment.load.contains_key("quiet-period"));
+    assert!(restart.experiment.load.quiet_period.is_some());
 }
 
 #[test]
@@ -766,21 +765,18 @@ fn default_run_has_the_settings_of_run() {
         let hunt = hunt(&format!("--system {system} --budget 1h")).expect(system);
         let first = default_run(first_tries(&hunt)).experiment;
         let configured = hunt.configure(&first, Path::new("unused"), Duration::from_secs(3600));
-        let (seed, workload) = (first.seed.to_string(), first.workload);
-        let flags = [
-            ("system", system),
-            ("workload", &workload),
-            ("seed", &seed),
-            ("extend-to", "5m"),
-            ("trace-writes", ""),
-        ];
+        let (seed, workload) = (first.seed, first.workload);
+        let mut flags =
+            format!("--system {system} --workload {workload} --seed {seed} --extend-to 5m --trace-writes");
         // A hunt also notes which functions run.
-        let traced = hunt.space.config.function_pattern().map(|it| ("functions", it));
-        let flags = (flags.into_iter().chain(traced))
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect();
-        let default = args::configure(&hunt.space.config.system, &flags).expect(system);
-        assert_eq!(configured.expect(system).arguments(), default.arguments());
+        flags.extend(
+            hunt.space
+                .config
+                .function_pattern()
+                .map(|it| format!(" --functions {it}")),
+        );
+        let default = Settings::typed(&flags).expect(system);
+        assert_eq!(configured.expect(system).to_line(), default.to_line());
     }
     let first = default_run(all_once("--except kill-all")).experiment.faults;
     assert!(
@@ -1017,7 +1013,11 @@ fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
             let config = hunt
                 .configure(&entry.experiment, &plan, Duration::MAX)
                 .expect("valid");
-            assert!(entry.experiment.later.is_empty() && entry.experiment.load.keys().eq(["rate"]));
+            let only_rate = load::Load {
+                rate: Some(config.rate),
+                ..Default::default()
+            };
+            assert!(entry.experiment.later.is_empty() && entry.experiment.load == only_rate);
             let faults = config.families.concat();
             let faults = faults.iter().map(|fault| fault.to_string().replace("n3", "n2"));
             Vec::from_iter(BTreeSet::from_iter(faults)).join(", ")
@@ -1076,7 +1076,7 @@ fn no_scenario_follows_one_that_may_cost_a_copy() {
 #[test]
 fn sizes_rates_and_kinds_of_fault_vary() {
     let past = runs("--system zookeeper", 200);
-    let rate = |entry: &Entry| entry.experiment.load.get("rate")?.parse::<u32>().ok();
+    let rate = |entry: &Entry| entry.experiment.load.rate.map(|it| it as u32);
     let is_slow_and_large =
         |entry: &Entry| entry.experiment.nodes == 5 && rate(entry).is_some_and(|rate| rate <= 50);
     assert!(past.iter().any(is_slow_and_large));
@@ -1171,7 +1171,7 @@ fn a_minority_crashes_again_while_it_recovers_unless_crash_loops_are_excluded() 
     }
     assert!(crashes >= 24, "{steps:?}");
     let run = past.iter().find(|entry| entry.reached(Scenario("crashes")));
-    assert_eq!(run.expect("it has a run").experiment.load["rate"], "100");
+    assert_eq!(run.expect("it has a run").experiment.load.rate, Some(100.0));
 
     let steps = turns(&slow_runs("--except crash-loop"), Scenario("crashes")).remove(0);
     assert!(
@@ -1374,7 +1374,7 @@ fn a_workload_of_the_system_file_is_hunted_in() {
                 &folder.path().join("plan"),
                 Duration::from_secs(60),
             );
-            assert!(config.expect(flags).arguments().contains(&"seats".to_owned()));
+            assert_eq!(config.expect(flags).workload.name(), "seats");
         }
     }
 }
@@ -1455,8 +1455,12 @@ fn runs_draw_the_settings_that_the_user_has_not_fixed() {
         );
         let of_run = |entry: Entry| {
             let config = hunt.configure(&entry.experiment, &dir.path().join("plan"), Duration::MAX);
-            let recorded = RunArgs::parse(config.expect("valid").arguments()).expect("valid");
-            recorded.param.into_iter().map(|(name, _)| name)
+            config
+                .expect("valid")
+                .spec
+                .param
+                .into_iter()
+                .map(|(name, _)| name)
         };
         Vec::from_iter(
             simulate(&hunt, 40, |_| ())
@@ -1648,5 +1652,34 @@ fn rate_is_fitted_to_a_saturated_store_unless_it_was_typed() {
             expected,
             "{flag}"
         );
+    }
+}
+
+#[test]
+fn load_keeps_the_form_that_released_journals_have() {
+    let stored = serde_json::json!({
+        "arrivals": "burst:10", "check-gap": "1s200ms", "concurrency": "30", "key-distribution": "zipf:1", "keys": "4",
+        "ops-per-key": "60", "param": "a=1;value_size=1024", "quiet-period": "1s", "rate": "0.5", "reserve": "9:get",
+        "timeout": "5s", "weights": "get:2,set:4",
+    });
+    let load: load::Load = serde_json::from_value(stored.clone()).expect("a load");
+    assert_eq!(
+        (load.rate, load.param.len(), load.weights.len()),
+        (Some(0.5), 2, 2)
+    );
+    assert_eq!(serde_json::json!(load), stored);
+}
+
+#[test]
+fn flags_that_the_search_sets_are_refused() {
+    for flag in [
+        "--plan p.json",
+        "--scenario s",
+        "--ops 9",
+        "--at-once 2",
+        "--discard-data",
+    ] {
+        let refusal = hunt(flag).expect_err(flag).to_string();
+        assert!(refusal.starts_with("a hunt chooses --"), "{refusal}");
     }
 }

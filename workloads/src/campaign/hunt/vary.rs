@@ -4,7 +4,8 @@ use rand::seq::IndexedRandom;
 
 use super::experiment::{Experiment, Random};
 use super::space::{Space, Supported};
-use crate::system::vary::{Params, VALUE_SIZE, assignments, can_pad};
+use crate::config::Flag;
+use crate::system::vary::{Params, VALUE_SIZE, can_pad};
 use crate::workload::WRITE_ONCE;
 
 /// The value sizes of varied runs, unless the table lists its own.
@@ -15,7 +16,7 @@ const MOST_BYTES: f64 = 256e6;
 /// Whether runs draw their settings. Only the lab starts its nodes from the system file.
 pub(super) fn applies(space: &Space) -> bool {
     let config = &space.config;
-    let is_fixed = config.system.vary.values.is_empty() || space.pins.contains_key("param");
+    let is_fixed = config.system.vary.values.is_empty() || !space.pins.param.is_empty();
     !is_fixed && config.is_in_lab()
 }
 
@@ -29,7 +30,7 @@ pub(super) fn draw(space: &Space, workload: &Supported, random: &mut Random) -> 
     let mut params = Params::from_iter(vary.values.keys().filter_map(pick));
     if let Some(size) = SIZES
         .choose(random)
-        .filter(|_| config.system.has_strings() && !space.pins.contains_key("rate"))
+        .filter(|_| config.system.has_strings() && space.pins.omits(Flag::Rate))
     {
         params.entry(VALUE_SIZE.to_owned()).or_insert((*size).to_owned());
     }
@@ -48,16 +49,12 @@ pub(super) fn draw(space: &Space, workload: &Supported, random: &mut Random) -> 
 pub(super) fn apply(space: &Space, params: &Params, experiment: &mut Experiment) {
     let (config, load) = (&space.config, &mut experiment.load);
     if let Some(size) = params.get(VALUE_SIZE).and_then(|size| size.parse::<f64>().ok()) {
-        let rate = load
-            .get("rate")
-            .and_then(|rate| rate.parse().ok())
-            .unwrap_or(config.rate);
         let most = MOST_BYTES / size / experiment.length.0.as_secs_f64();
-        load.insert("rate".to_owned(), rate.min(most.ceil()).to_string());
+        load.rate = Some(load.rate.unwrap_or(config.rate).min(most.ceil()));
         if config.system.replica.is_some() {
             // Few keys, so that all of them fit into one response.
-            load.insert("ops-per-key".to_owned(), "1000".to_owned());
+            load.ops_per_key = Some(1000);
         }
     }
-    load.extend(assignments(params).map(|params| ("param".to_owned(), params)));
+    load.param = params.clone().into_iter().collect();
 }

@@ -74,16 +74,9 @@ impl Inputs {
         Ok(inputs)
     }
 
-    /// The arguments of `workloads` with the paths that its files have in a pod.
-    pub(crate) fn relocate(&self, mut arguments: Vec<String>) -> Vec<String> {
-        for at in 1..arguments.len() {
-            if matches!(arguments[at - 1].as_str(), "--system" | "--plan")
-                && let Some(path) = self.relocated.get(&arguments[at])
-            {
-                arguments[at].clone_from(path);
-            }
-        }
-        arguments
+    /// What this value of `--system` or `--plan` is in a pod.
+    pub(crate) fn relocate(&self, value: &str) -> String {
+        self.relocated.get(value).map_or(value, String::as_str).to_owned()
     }
 
     /// The archive that travels with the Job.
@@ -209,12 +202,8 @@ mod tests {
             sent.contains(&format!("{:?}, {in_image:?}", in_pod(&absolute))),
             "{sent}"
         );
-        let words = |system: &str| ["run", "--system", system].map(str::to_owned).to_vec();
-        assert_eq!(
-            inputs.relocate(words(&typed)),
-            words(&format!("/ordeal/files{typed}"))
-        );
-        assert_eq!(inputs.relocate(words("etcd")), words("etcd"));
+        assert_eq!(inputs.relocate(&typed), format!("/ordeal/files{typed}"));
+        assert_eq!(inputs.relocate("etcd"), "etcd");
     }
 
     #[test]

@@ -18,6 +18,7 @@ use super::protocol::{
 };
 use crate::campaign::child::{Attempts, Ran};
 use crate::campaign::execute::fits;
+use crate::campaign::job::Job;
 use crate::campaign::keep::lighten;
 use crate::campaign::results::Verdict;
 use crate::record::folder::write_whole;
@@ -157,19 +158,26 @@ impl<'a> Worker<'a> {
     }
 
     fn run(&self, order: &Order) -> Result<Ran> {
-        let arguments: Vec<String> = order
-            .arguments
-            .iter()
-            .map(|it| it.replace(FILES, &self.root))
-            .collect();
-        let mut ran = self
-            .attempts
-            .run(&arguments, &self.store, order.timeout, |line| {
-                let line = format!("{}: {}", order.name, line.trim().replace(&self.root, ""));
-                nemesis::say!("{line}");
-                // Progress is only for display.
-                let _ = write_whole(&self.home.join(PROGRESS), line.as_bytes());
-            })?;
+        let local = |path: &str| path.replace(FILES, &self.root);
+        let mut job = Job {
+            spec: order.spec.clone(),
+            arguments: order.arguments.iter().map(|it| local(it)).collect(),
+            timeout: order.timeout,
+            ..Job::default()
+        };
+        if let Some(spec) = &mut job.spec {
+            spec.system_name = local(&spec.system_name);
+            spec.plan_file = spec
+                .plan_file
+                .take()
+                .map(|it| local(&it.to_string_lossy()).into());
+        }
+        let mut ran = self.attempts.run(&job, &self.store, |line| {
+            let line = format!("{}: {}", order.name, line.trim().replace(&self.root, ""));
+            nemesis::say!("{line}");
+            // Progress is only for display.
+            let _ = write_whole(&self.home.join(PROGRESS), line.as_bytes());
+        })?;
         ran.last_words = ran.last_words.replace(&self.root, "");
         if let Some(folder) = &order.folder {
             ran.folder = Some(self.store.join(folder)).filter(|folder| folder.is_dir());

@@ -10,7 +10,9 @@ use anyhow::Result;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(super) const VERSION: &str = "1";
+use crate::config::RunSpec;
+
+pub(super) const VERSION: &str = "2";
 /// The hidden subcommand that runs in a pod.
 pub(super) const SUBCOMMAND: &str = "job-pod";
 /// A pod's scratch volume.
@@ -34,7 +36,9 @@ pub(crate) struct Order {
     pub(crate) key: String,
     /// Its name in the progress line.
     pub(crate) name: String,
-    /// Its arguments, without `--store`.
+    /// Its run, unless it is a hunt.
+    pub(crate) spec: Option<RunSpec>,
+    /// The arguments of a hunt, without `--store`.
     pub(crate) arguments: Vec<String>,
     /// How much of the budget must be left for it to start.
     pub(crate) estimate: Duration,

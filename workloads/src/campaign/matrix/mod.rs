@@ -13,9 +13,10 @@ use super::series::Pods;
 use super::soak::{failures, folder, remainder, seeds, settings};
 use super::{Campaign, Edition, Jobs, ManyArgs, NamedRun, Tally, Trial};
 use crate::cluster::binary::Binary;
-use crate::config::{ClusterKind, RunArgs, Settings, is_fault, is_fault_of, unsupported_by, workload};
+use crate::config::{ClusterKind, Flag, Settings, is_fault, is_fault_of, unsupported_by, workload};
 use crate::record::redacted::write_report;
 use crate::system::System;
+use crate::system::scenario::PREFIX;
 use crate::workload::AnyWorkload;
 use table::{Cell, Table};
 
@@ -55,11 +56,11 @@ impl Matrix {
     /// Validates all arguments before anything is run.
     pub(crate) fn new(args: &MatrixArgs) -> Result<Self> {
         let run = &args.many.run;
-        if run.plan.is_some() {
+        if run.plan_file.is_some() {
             bail!("`matrix` does not take --plan: remove it, or use `run` or `soak`");
         }
         let systems = match &args.systems[..] {
-            [] => vec![run.system.clone()],
+            [] => vec![run.system_name.clone()],
             some => some.to_vec(),
         };
         let nemeses: Vec<Vec<String>> = match &args.nemeses[..] {
@@ -85,7 +86,9 @@ impl Matrix {
             }
         }
         // An unknown name is an error. A fault that only some systems support is not.
-        let is_own = |name: &str| found.iter().any(|(_, system)| is_fault_of(system, name));
+        let is_own = |name: &str| {
+            name.starts_with(PREFIX) || found.iter().any(|(_, system)| is_fault_of(system, name))
+        };
         if let Some(unknown) = (nemeses.iter().flatten()).find(|name| !is_fault(name) && !is_own(name)) {
             let known = FAULT_NAMES.join(", ");
             bail!(
@@ -101,8 +104,8 @@ impl Matrix {
                 .count();
             let called = if alike > 1 { name.as_str() } else { &system.name };
             let is_local = run.jobs.is_none() && !run.placement.is_own();
-            let missing = (run.cluster == ClusterKind::Lab && is_local)
-                .then(|| Binary::of(system, run.bug.map(|bug| bug.name)).err())
+            let missing = (run.cluster_kind() == ClusterKind::Lab && is_local)
+                .then(|| Binary::of(system, run.bug.as_deref()).err())
                 .flatten();
             // A system that is not installed is skipped, but a failed cargo build is an error.
             let missing = match missing {
@@ -111,16 +114,16 @@ impl Matrix {
             };
             for &workload in &workloads {
                 for nemesis in &nemeses {
-                    let args = RunArgs {
-                        system: (*name).clone(),
-                        workload,
-                        nemesis: nemesis.clone(),
-                        ..run.clone()
-                    };
+                    let mut spec = run.clone();
+                    spec.system_name.clone_from(name);
+                    spec.give(Flag::Workload).workload = workload;
+                    if !nemesis.is_empty() {
+                        spec.give(Flag::Nemesis).nemesis.clone_from(nemesis);
+                    }
                     let config = match unsupported_by(workload, system).or_else(|| missing.clone()) {
                         Some(why) => Err(why),
                         None => {
-                            Settings::for_system(system.clone(), &args).map_err(|error| format!("{error:#}"))
+                            Settings::for_system(system.clone(), &spec).map_err(|error| format!("{error:#}"))
                         }
                     };
                     combinations.push(Combination {
@@ -200,32 +203,25 @@ impl Matrix {
 impl Combination {
     fn task(&self, seed: u64) -> Option<NamedRun> {
         let config = self.run.as_ref().ok()?;
-        Some(NamedRun {
-            name: format!(
-                "{} {} {} seed {seed}",
-                self.system,
-                self.workload.name(),
-                self.nemesis
-            ),
-            config: Settings {
-                seed,
-                ..config.clone()
-            },
-        })
+        let name = format!(
+            "{} {} {} seed {seed}",
+            self.system,
+            self.workload.name(),
+            self.nemesis
+        );
+        Some(NamedRun::new(name, config, seed))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{Command, Parsed};
+    use crate::cli::Command;
 
     fn matrix(words: &[&str]) -> Result<Matrix> {
         let words = [&["workloads", "matrix", "--cluster", "docker"], words].concat();
         match Command::parse(words).expect("understood") {
-            Command::Matrix {
-                flags: Parsed(args), ..
-            } => Matrix::new(&args),
+            Command::Matrix { flags: args, .. } => Matrix::new(&args),
             _ => panic!("a matrix"),
         }
     }
@@ -244,7 +240,7 @@ mod tests {
                 "kvnode append kill+pause seed 3"
             ]
         );
-        let last = matrix.tasks(3).last().expect("four").config;
+        let last = matrix.tasks(3).last().expect("four").config.spec;
         assert_eq!(
             (last.seed, last.nemesis),
             (3, vec!["kill".to_owned(), "pause".to_owned()])

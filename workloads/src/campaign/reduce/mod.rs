@@ -123,7 +123,7 @@ impl Failing {
     /// Opens the run to reduce.
     pub(crate) fn open(args: &ReduceArgs, run_program: bool) -> Result<Self> {
         let subject = Subject::open(&args.run)?;
-        confirm_programs(&subject.folder, &subject.args.system, run_program)?;
+        confirm_programs(&subject.folder, &subject.spec.system_name, run_program)?;
         Ok(Self {
             config: subject.settings()?,
             folder: subject.folder,
@@ -187,7 +187,7 @@ pub(crate) fn reduce(
         store: &out.join("runs"),
         deadline: Instant::now().checked_add(args.reduce_budget),
     };
-    if let Some(path) = &subject.args.script {
+    if let Some(path) = &subject.spec.script {
         return script::reduce(
             &subject,
             Script::read(path)?,
@@ -224,7 +224,7 @@ pub(crate) fn reduce(
         anomalies: Vec::from_iter(kept.and_then(|run| Results::read(run).ok()?.anomaly())),
         runs: journal.entries().len(),
         complete,
-        again: live.configure(best, &plan)?.again(),
+        again: best.apply(config, &plan)?.again(),
         plan,
     };
     write_whole(&out.join(RESULT), &serde_json::to_vec_pretty(&reduced)?)?;

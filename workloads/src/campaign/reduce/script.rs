@@ -28,9 +28,10 @@ pub(super) fn reduce(
     tries: usize,
 ) -> Result<Option<Reduced>> {
     let (candidate, result) = (out.join("candidate.json"), subject.folder.join(REDUCED_SCRIPT));
-    let with = |script: &Path| Settings {
-        script: Some(script.to_owned()),
-        ..config.clone()
+    let with = |script: &Path| {
+        let mut config = config.clone();
+        config.script = Some(script.to_owned());
+        config
     };
     let (trial, mut finding, mut recipe) = (with(&candidate), subject.finding.clone(), subject.recipe());
     let (mut runs, from, mut reached) = (0, script.faults().count(), Default::default());
@@ -110,9 +111,7 @@ pub(super) fn reduce(
         anomalies: vec![finding.signature.what.clone()],
         runs,
         complete,
-        again: LiveRunner::new(executor, &with(&result), Vec::new())
-            .configure(&recipe, &plan)?
-            .again(),
+        again: recipe.apply(&with(&result), &plan)?.again(),
         plan,
     };
     write_whole(&out.join(RESULT), &serde_json::to_vec_pretty(&reduced)?)?;

@@ -106,9 +106,9 @@ impl Replay {
             return Ok(Self::Crash(Box::new(crash)));
         }
         let mut subject = Subject::open(&folder)?;
-        origin::confirm_programs(&subject.folder, &subject.args.system, args.run_program)?;
+        origin::confirm_programs(&subject.folder, &subject.spec.system_name, args.run_program)?;
         ensure!(
-            args.at.is_none() || subject.args.simulate,
+            args.at.is_none() || subject.spec.simulate,
             "--at requires a simulated finding; `workloads replay --simulate` makes one of this finding"
         );
         let nodes = subject.executed.nodes;
@@ -118,14 +118,14 @@ impl Replay {
                 "--node {node}: the run's nodes are n1 to n{nodes}"
             );
         }
-        subject.args.simulate |= args.simulate;
-        subject.args.known_bug.extend(args.known_bug.iter().cloned());
+        if args.simulate {
+            subject.spec.move_to_guest();
+        }
+        subject.spec.known_bug.extend(args.known_bug.iter().cloned());
         let settings = |system: &Option<String>| {
-            let mut run = subject.args.clone();
-            if let Some(system) = system {
-                (run.system, run.bug) = (system.clone(), None);
-            }
-            Settings::new(&run)
+            let mut spec = subject.spec.clone();
+            system.iter().for_each(|name| spec.replace_system(name));
+            Settings::new(&spec)
         };
         Ok(Self::Run(Box::new(RunReplay {
             target: settings(&args.system)?,

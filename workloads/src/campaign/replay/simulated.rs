@@ -5,17 +5,15 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use crate::campaign::experiment::{Exact, LiveRunner, Recipe, Subject};
-use crate::config::{Settings, command_on};
+use crate::config::command_on;
 use crate::runner::run_to_stop;
 use crate::simulation::{AFTER_EXEC, Simulation, Stop};
 use crate::verdict::absence::{Recurrence, Required};
 
 /// Returns 0, or 2 if the run was not that of the finding.
 pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result<u8> {
-    let config = Settings {
-        store: store.to_owned(),
-        ..exact.config.clone()
-    };
+    let mut config = exact.config.clone();
+    config.store = store.to_owned();
     let (at, options) = (stop.at, config.simulation.clone().unwrap_or_default());
     let folder = run_to_stop(
         &config,

@@ -16,7 +16,7 @@ use super::{
     Attempts, Edition, Ending, Executor, Finished, Job, Jobs, Journal, Limit, Ran, Strategy, Trial, Verdict,
     keep, reduce, timeout_of,
 };
-use crate::config::{RunArgs, Settings, command_on, duration};
+use crate::config::{RunSpec, Settings, command_on, duration};
 use crate::record::owned;
 use crate::verdict::company::Review;
 pub(crate) use pods::Pods;
@@ -63,7 +63,7 @@ pub(crate) struct ManyArgs {
     pub out: Option<PathBuf>,
     /// The flags of `run`.
     #[command(flatten)]
-    pub run: RunArgs,
+    pub run: RunSpec,
 }
 
 /// One run of a campaign.
@@ -71,6 +71,15 @@ pub(super) struct NamedRun {
     /// Its name in the output, such as `seed 7`.
     pub(super) name: String,
     pub(super) config: Settings,
+}
+
+impl NamedRun {
+    /// The run `config` with another seed.
+    pub(super) fn new(name: String, config: &Settings, seed: u64) -> Self {
+        let mut config = config.clone();
+        config.seed = seed;
+        Self { name, config }
+    }
 }
 
 /// A series of runs in progress.
@@ -114,9 +123,9 @@ impl<'a> Campaign<'a> {
 
     /// The latest trial of this task, if it has run.
     pub(super) fn trial_of(&self, task: &NamedRun) -> Option<&Trial> {
-        let arguments = task.config.arguments();
+        let digest = task.config.digest();
         let mut made = self.journal.entries().iter().rev();
-        made.find(|trial| trial.seed == task.config.seed && trial.arguments == arguments)
+        made.find(|trial| trial.digest == digest)
     }
 
     /// The latest trial of this task, if it has a verdict. Otherwise the task is repeated, since the cause may have
@@ -190,7 +199,7 @@ impl<'a> Campaign<'a> {
         }
         Job {
             label,
-            arguments: task.config.arguments(),
+            spec: Some(task.config.spec.clone()),
             estimate,
             timeout: timeout_of(&task.config),
             ..Job::default()
@@ -356,7 +365,7 @@ impl<'c> Remaining<'c, '_> {
 /// Whether no trial before this one was invalid.
 fn is_first_violation(trials: &[Trial], trial: &Trial) -> bool {
     let first = trials.iter().find(|other| other.verdict == Verdict::Illegal);
-    first.is_none_or(|first| first.arguments == trial.arguments)
+    first.is_none_or(|first| first.digest == trial.digest)
 }
 
 #[cfg(test)]
@@ -364,24 +373,16 @@ mod tests {
     use super::*;
     use crate::campaign::child::tests::program;
     use crate::campaign::tally::tests::trial;
-    use crate::cli::{Command, Parsed};
+    use crate::cli::Command;
 
     /// Runs seeds 1 to 3 with a program that exits with `code`. Returns how many runs were started.
     fn runs_started(out: &Path, flags: &str, code: u8) -> usize {
         let line = format!("workloads soak --nemesis none --no-reduce {flags}");
-        let Ok(Command::Soak {
-            flags: Parsed(soak), ..
-        }) = Command::parse(line.split_whitespace())
-        else {
+        let Ok(Command::Soak { flags: soak, .. }) = Command::parse(line.split_whitespace()) else {
             panic!("not a soak");
         };
-        let tasks = [1, 2, 3].map(|seed| NamedRun {
-            name: seed.to_string(),
-            config: Settings {
-                seed,
-                ..Settings::new(&soak.many.run).expect("valid")
-            },
-        });
+        let config = Settings::new(&soak.many.run).expect("valid");
+        let tasks = [1, 2, 3].map(|seed| NamedRun::new(seed.to_string(), &config, seed));
         let edition = Edition {
             settings: Vec::new(),
             programs: [].into(),

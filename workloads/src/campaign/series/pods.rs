@@ -10,14 +10,15 @@ use anyhow::Result;
 use super::{AROUND, Campaign, ManyArgs, NamedRun};
 use crate::campaign::kubernetes::{Inputs, Order, Remote};
 use crate::campaign::{Edition, Ending, Ran, Trial, Verdict, forget, timeout_of};
-use crate::config::{Privilege, Settings};
+use crate::config::{Flag, Privilege, Settings};
 
 /// The pods of a campaign that was given `--on kubernetes`.
 #[derive(Debug)]
 pub(crate) struct Pods<'a> {
     remote: Remote<'a>,
-    /// Flags that the user did not type and whose defaults depend on the machine, so that each pod chooses its own.
-    left_to_pods: Vec<&'static str>,
+    /// Whether the user did not choose the faults. Their default depends on the machine, so each pod chooses its own.
+    has_default_faults: bool,
+    omits_at_once: bool,
 }
 
 impl<'a> Pods<'a> {
@@ -50,12 +51,11 @@ impl<'a> Pods<'a> {
             one_system: systems.iter().all(|system| *system == systems[0]),
             fresh: args.fresh,
         };
-        let left_to_pods = match (has_default_faults, args.run.at_once) {
-            (false, _) => vec![],
-            (true, Some(_)) => vec!["--nemesis"],
-            (true, None) => vec!["--nemesis", "--at-once"],
-        };
-        Ok(Some(Self { remote, left_to_pods }))
+        Ok(Some(Self {
+            remote,
+            has_default_faults,
+            omits_at_once: args.run.omits(Flag::AtOnce),
+        }))
     }
 
     /// The edition of runs with these settings. Their programs are in the image, and need not be installed here.
@@ -127,16 +127,21 @@ impl<'a> Pods<'a> {
     }
 
     fn order(&self, task: &NamedRun) -> Order {
-        let mut arguments = task.config.arguments();
-        for flag in &self.left_to_pods {
-            if let Some(at) = arguments.iter().position(|word| word == flag) {
-                arguments.drain(at..at + 2);
-            }
+        let (mut spec, inputs) = (task.config.spec.clone(), &self.remote.inputs);
+        if self.has_default_faults {
+            spec.omit_faults();
+            spec.omitted.extend(self.omits_at_once.then_some(Flag::AtOnce));
         }
+        let key = self.remote.key(&[spec.digest()]);
+        spec.system_name = inputs.relocate(&spec.system_name);
+        spec.plan_file = spec
+            .plan_file
+            .map(|it| inputs.relocate(&it.to_string_lossy()).into());
         Order {
-            key: self.remote.key(&arguments),
+            key,
             name: task.name.clone(),
-            arguments: self.remote.inputs.relocate(arguments),
+            spec: Some(spec),
+            arguments: Vec::new(),
             estimate: task.config.time_limit + AROUND,
             timeout: timeout_of(&task.config),
             folder: None,

@@ -12,7 +12,7 @@ use super::bugs::Bugs;
 use super::reduce::Reduced;
 use super::series::Pods;
 use super::{Campaign, Edition, Ending, Jobs, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
-use crate::config::Settings;
+use crate::config::{Flag, RunSpec, Settings};
 use crate::record::redacted::write_report;
 
 /// The default first seed. It is fixed, so that a resumed command refers to the same runs.
@@ -32,20 +32,14 @@ pub(crate) struct SoakArgs {
 /// Runs the seeds, and returns the worst verdict as an exit code.
 pub(crate) fn repeat(config: Settings, args: &SoakArgs, jobs: Jobs) -> Result<u8> {
     let configs = std::slice::from_ref(&config);
-    let pods = Pods::new("soak", &args.many, configs, !args.many.run.nemesis.is_empty())?;
+    let pods = Pods::new("soak", &args.many, configs, !args.many.run.omits(Flag::Nemesis))?;
     let edition = match &pods {
         Some(pods) => pods.edition(settings(&config)),
         None => Edition::of(settings(&config), configs)?,
     };
     let out = folder(&args.many, "soak", &config.test_name(), &edition.settings);
     let tasks: Vec<NamedRun> = seeds(&args.many, args.runs)
-        .map(|seed| NamedRun {
-            name: format!("seed {seed}"),
-            config: Settings {
-                seed,
-                ..config.clone()
-            },
-        })
+        .map(|seed| NamedRun::new(format!("seed {seed}"), &config, seed))
         .collect();
     if let Some(pods) = &pods
         && pods.dry_run(&tasks, &out)?
@@ -80,11 +74,11 @@ pub(crate) fn repeat(config: Settings, args: &SoakArgs, jobs: Jobs) -> Result<u8
 
 /// The settings of a run, without the seed.
 pub(crate) fn settings(config: &Settings) -> Vec<String> {
-    let mut words = Settings {
+    let spec = RunSpec {
         seed: 0,
-        ..config.clone()
-    }
-    .arguments();
+        ..config.spec.clone()
+    };
+    let mut words = vec![spec.digest()];
     // Include the plan's contents, which may change while its file name stays the same.
     words.extend(config.plan.iter().map(|(_, plan)| plan.to_json()));
     words
@@ -103,7 +97,11 @@ pub(crate) fn named_folder(store: &Path, kind: &str, name: &str, settings: &[Str
 }
 
 pub(crate) fn seeds(args: &ManyArgs, runs: u32) -> impl Iterator<Item = u64> + Clone {
-    let first = args.run.seed.unwrap_or(FIRST_SEED);
+    let first = if args.run.omits(Flag::Seed) {
+        FIRST_SEED
+    } else {
+        args.run.seed
+    };
     (0..u64::from(runs)).map(move |more| first.saturating_add(more))
 }
 

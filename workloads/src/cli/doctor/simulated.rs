@@ -21,7 +21,7 @@ pub(super) fn examine(args: &DoctorArgs, system: &System, nodes: u8) -> Result<u
         format!("--nodes={nodes}"),
         format!("--timeout={}", nemesis::Span(args.timeout)),
     ];
-    inputs.set_command(arguments);
+    inputs.set_command(arguments, String::new());
     let dir = RunDir::create(
         &args.store,
         &format!("{}-doctor", system.name),

@@ -34,8 +34,8 @@ pub(crate) struct Launch<'a> {
     /// The `--system` argument, including any variant.
     pub(crate) system_name: &'a str,
     pub(crate) plan: Option<&'a Path>,
-    /// The arguments that repeat the run on this machine.
-    pub(crate) arguments: Vec<String>,
+    /// The run's `RunSpec` as JSON.
+    pub(crate) spec: String,
     pub(crate) left_out: Vec<String>,
     pub(crate) faults: &'a [FaultSpec],
     pub(crate) dir: &'a RunDir,
@@ -88,14 +88,7 @@ impl Kubernetes {
         let send = |source: &Path, path: &Path| {
             files::send(source, path, |chunk| stream.send(&ToRunner::File(chunk)))
         };
-        let (mut arguments, mut password) = (run.arguments.clone(), None);
-        let mut replace = |flag: &str, value: String| {
-            let at = arguments
-                .iter()
-                .position(|word| word == flag)
-                .expect("a run has this flag");
-            arguments[at + 1] = value;
-        };
+        let (mut system_name, mut password) = (run.system_name.to_owned(), None);
         if let (Some(file), Some(here)) = (&run.system.file, &run.system.here) {
             // Use the file name that the user typed: if that is a symbolic link, `file` may be in another folder.
             let (typed, variant) = match run.system_name.rsplit_once(':') {
@@ -110,17 +103,15 @@ impl Kubernetes {
             for path in needs.files {
                 send(&here.join(&path), &Path::new(SYSTEM).join(path))?;
             }
-            replace("--system", format!("{SYSTEM}/{}{variant}", name.display()));
+            system_name = format!("{SYSTEM}/{}{variant}", name.display());
         }
         if let Some(plan) = run.plan {
             send(plan, Path::new(PLAN))?;
-            replace("--plan", PLAN.to_owned());
         }
-        arguments.extend(["--store".to_owned(), STORE.to_owned()]);
         Ok(Order {
-            arguments,
-            system_name: run.system_name.to_owned(),
-            plan: run.plan.map(Path::to_owned),
+            spec: run.spec.clone(),
+            system_name,
+            plan: run.plan.map(|_| PLAN.into()),
             left_out: run.left_out.clone(),
             password,
             pods: self.description.clone(),

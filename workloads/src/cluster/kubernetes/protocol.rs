@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 /// The version, which must be the same in the launcher and the runner.
-pub(super) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), ", protocol 1");
+pub(super) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), ", protocol 2");
 
 /// From the launcher: `Hello`, files, `States`, `Run`, and then the others in any order.
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,9 +62,9 @@ pub(super) struct Chunk {
 /// The run that the runner is to perform.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Order {
-    /// Its command line, with the paths that files have in the pod.
-    pub(crate) arguments: Vec<String>,
-    /// `--system` and `--plan` as the user gave them, for the report.
+    /// Its `RunSpec` as JSON, with the user's paths.
+    pub(crate) spec: String,
+    /// The values of `--system` and `--plan` in the pod.
     pub(crate) system_name: String,
     pub(crate) plan: Option<PathBuf>,
     pub(crate) left_out: Vec<String>,

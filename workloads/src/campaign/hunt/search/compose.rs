@@ -131,7 +131,7 @@ impl<'a> Search<'a> {
             workload: workload.workload.name().to_owned(),
             nodes: set.nodes,
             seed: random.random_range(0..1_000_000),
-            load: load::flags(
+            load: load::choose(
                 self.space,
                 workload,
                 style,
@@ -160,11 +160,7 @@ impl<'a> Search<'a> {
             }
             _ => {}
         }
-        let flags = row
-            .flags
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        experiment.load.extend(flags);
+        (experiment.load.check_gap, experiment.load.quiet_period) = (row.check_gap, row.quiet_period);
         vary::apply(self.space, &params, &mut experiment);
         Some(experiment)
     }
@@ -267,7 +263,7 @@ impl<'a> Search<'a> {
             let row = it.row();
             *it != lead
                 && row.is_chained
-                && row.flags == lead.row().flags
+                && (row.check_gap, row.quiet_period) == (lead.row().check_gap, lead.row().quiet_period)
                 && (is_any_load && row.style.is_light() || row.style == setting.style)
         };
         let mut chain = Chain::new(&self.space.config.system, first);

@@ -3,19 +3,20 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, FromArgMatches, ValueEnum};
+use clap::Args;
 use nemesis::backend::kubernetes::PodFlags;
 use nemesis::backend::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
+use serde::{Deserialize, Serialize};
 
-use super::{CLUSTER, ClusterKind, RunArgs};
+use super::{CLUSTER, ClusterKind, ClusterName, Flag, RunSpec, text};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{ClusterSpec, External, Isolation, LabNetwork, Project, parse_endpoint};
 use crate::system::{DriverKind, System};
 
 /// Flags of `run`, `soak`, `matrix` and `doctor` that name a cluster of the user's own.
-#[derive(Debug, Clone, Default, PartialEq, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Args, Serialize, Deserialize)]
+#[serde(default)]
 #[group(skip)]
 pub(crate) struct Placement {
     /// Test a running cluster at these addresses, using only keys under a fresh prefix. Faults are injected only if the
@@ -30,36 +31,26 @@ pub(crate) struct Placement {
         long, value_parser = |path: &str| std::path::absolute(path), required_if_eq("cluster", "compose"),
         value_name = "FILE", help_heading = CLUSTER
     )]
+    #[serde(with = "text")]
     pub compose_file: Option<PathBuf>,
     /// The services of the compose file that are nodes. Default: all
     #[arg(long, value_delimiter = ',', requires = "compose_file", value_name = "NAME,...", help_heading = CLUSTER)]
     pub services: Vec<String>,
     /// The pods of `--cluster kubernetes`.
     #[command(flatten)]
+    #[serde(flatten)]
     pub pods: PodFlags,
     /// The value of `--nodes`, if it was given together with these flags, which must agree with it.
     #[arg(skip)]
-    pub expected_nodes: Option<u8>,
+    #[serde(skip)]
+    pub expected_nodes: Option<usize>,
     /// The value of `--cluster`, if it was given and starts local processes.
     #[arg(skip)]
+    #[serde(skip)]
     pub(crate) isolation: Option<Isolation>,
 }
 
 impl Placement {
-    /// Reads the flags of a command that also has `--cluster`.
-    pub(crate) fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let is_given = matches.value_source("cluster") == Some(ValueSource::CommandLine);
-        let mut words = matches
-            .get_raw("cluster")
-            .filter(|_| is_given)
-            .into_iter()
-            .flatten();
-        Ok(Self {
-            isolation: words.find_map(|word| Isolation::from_str(word.to_str()?, false).ok()),
-            ..Self::from_arg_matches(matches)?
-        })
-    }
-
     /// Whether Ordeal starts the cluster, and so can start another like it.
     pub(crate) fn starts_cluster(&self) -> bool {
         self.endpoints.is_empty() && self.pods.selector.is_none()
@@ -70,7 +61,7 @@ impl Placement {
         !self.endpoints.is_empty() || self.compose_file.is_some() || self.pods.selector.is_some()
     }
 
-    /// Like [`Self::spec`], for a command that has no [`RunArgs`].
+    /// Like [`Self::spec`], for a command that has no [`RunSpec`].
     pub(crate) fn spec_alone(&self, system: &System) -> Result<ClusterSpec> {
         let kind = match self.compose_file {
             Some(_) => ClusterKind::Docker,
@@ -104,22 +95,11 @@ impl Placement {
             }
         };
         if let (Some(nodes), Some(expected)) = (spec.nodes(), self.expected_nodes)
-            && nodes.len() != usize::from(expected)
+            && nodes.len() != expected
         {
             bail!("the cluster has {} nodes: remove --nodes {expected}", nodes.len());
         }
         Ok(spec)
-    }
-
-    /// The kind of cluster, as reports name it.
-    pub(in crate::config) fn name(&self, kind: ClusterKind) -> &'static str {
-        match kind {
-            _ if !self.endpoints.is_empty() => "external",
-            _ if self.pods.selector.is_some() => "kubernetes",
-            ClusterKind::Lab => "lab",
-            ClusterKind::Docker if self.compose_file.is_some() => "compose",
-            ClusterKind::Docker => "docker",
-        }
     }
 
     /// The flags that have a value, by name.
@@ -136,26 +116,34 @@ impl Placement {
     }
 }
 
-/// `args` with the number of nodes that the user's own cluster has. Refuses the flags that need the lab.
-pub(in crate::config) fn fitted(args: &RunArgs, spec: &ClusterSpec) -> Result<RunArgs> {
-    let mut args = args.clone();
-    let Some(nodes) = spec.nodes() else {
-        return Ok(args);
-    };
-    if args.net != Net::Auto {
-        bail!("only the lab has a choice of networks: remove --net {}", args.net);
+impl RunSpec {
+    /// Finds the cluster, and takes its name and the number of nodes from it. Refuses the flags that it cannot honour.
+    pub(in crate::config) fn place(&mut self, system: &System) -> Result<ClusterSpec> {
+        self.placement.isolation = self.isolation();
+        self.placement.expected_nodes =
+            (self.placement.is_own() && !self.omits(Flag::Nodes)).then_some(self.nodes);
+        let cluster = self.placement.spec(self.cluster_kind(), self.net, system)?;
+        if self.placement.endpoints.is_empty() {
+            self.cluster_name.get_or_insert(match cluster.is_on_loopback() {
+                true => ClusterName::Loopback,
+                false => ClusterName::Lab,
+            });
+        }
+        let Some(nodes) = cluster.nodes() else {
+            return Ok(cluster);
+        };
+        if self.net != Net::Auto {
+            bail!("only the lab has a choice of networks: remove --net {}", self.net);
+        }
+        if self.bug.is_some() {
+            bail!("planted bugs run only in the lab: remove --bug");
+        }
+        self.nodes = nodes.len();
+        if self.nodes > 50 {
+            bail!("a run takes at most 50 nodes, and the cluster has {}", self.nodes);
+        }
+        Ok(cluster)
     }
-    if args.bug.is_some() {
-        bail!("planted bugs run only in the lab: remove --bug");
-    }
-    args.nodes = match u8::try_from(nodes.len()) {
-        Ok(count @ ..=50) => count,
-        _ => bail!(
-            "a run takes at most 50 nodes, and the cluster has {}",
-            nodes.len()
-        ),
-    };
-    Ok(args)
 }
 
 /// Makes faults such as `kill-n2` target the second node, whatever its name is.
