@@ -268,6 +268,9 @@ pub(super) fn check_ending(found: &Json, history: &History, needed: &[OpId]) -> 
     Ok(last.id())
 }
 
+/// Minimality is no longer checked after this many searches have reached their limit. The rest would be as long.
+const MOST_UNDECIDED: usize = 3;
+
 /// Checks that every operation is needed, if minimality is claimed. Returns a note with the number left
 /// undecided, if any. `explained` reports whether a set of operations has a valid order.
 pub(super) fn check_minimal(
@@ -283,7 +286,7 @@ pub(super) fn check_minimal(
     for (at, &weaker) in needed.iter().enumerate().filter(|_| minimal) {
         let mut less = needed.to_vec();
         less.remove(at);
-        match explained(&less) {
+        match (open < MOST_UNDECIDED).then(|| explained(&less)).flatten() {
             Some(true) => {}
             None => open += 1,
             Some(false) => {

@@ -26,6 +26,8 @@ mod snapshots;
 mod visibility;
 mod watch;
 
+use std::cell::OnceCell;
+
 use serde_json::Value as Json;
 
 use super::claim::{Claim, ClaimedVerdict};
@@ -83,11 +85,7 @@ pub(super) fn verify(
             return Ok(proof);
         };
         let (registers, options) = as_registers(history, &options)?;
-        let question = Question {
-            history: &registers,
-            model: ModelName::RwRegister,
-            options: &options,
-        };
+        let question = Question::new(&registers, ModelName::RwRegister, &options);
         return Ok(question.counterexample(found, history).unwrap_or(proof));
     }
     // Report a malformed history as an error in the input, not as a wrong proof.
@@ -96,11 +94,7 @@ pub(super) fn verify(
         Ok(anomalies) => anomalies,
         Err(fault) => return Ok(fault.into()),
     };
-    let question = Question {
-        history,
-        model,
-        options: &options,
-    };
+    let question = Question::new(history, model, &options);
     Ok(question.shown(&claim.verdict).unwrap_or_else(Proof::from))
 }
 
@@ -116,11 +110,7 @@ pub(super) fn verify_visibility(
     let (steps, model, mut options) = as_transactions(history, options, model)?;
     options.consistency_models = rules.iter().map(|rule| rule.base()).collect();
     validate(&steps, model, &options)?;
-    let question = Question {
-        history: &steps,
-        model,
-        options: &options,
-    };
+    let question = Question::new(&steps, model, &options);
     let proof = claim
         .check_settings(&options.registers.init_of(history), 1)
         .and_then(|()| match &claim.verdict {
@@ -129,7 +119,7 @@ pub(super) fn verify_visibility(
                 for (at, &rule) in rules.iter().enumerate() {
                     let place = format!("witness.orders[{at}].order");
                     let order = operations(&witness["orders"][at]["order"], &place, history)?;
-                    is_complete &= visibility::replay(&facts, &order, rule, false, &place)?;
+                    is_complete &= visibility::replay(facts, &order, rule, false, &place)?;
                 }
                 Ok(by_commit_order(
                     is_complete,
@@ -194,9 +184,22 @@ struct Question<'a> {
     history: &'a History,
     model: ModelName,
     options: &'a TransactionOptions,
+    /// The history is parsed once for all cases: as it is, and without each transaction's reads of its own appends.
+    facts: OnceCell<Result<Facts<'a>, Fault>>,
+    without_own_appends: OnceCell<Result<Facts<'a>, Fault>>,
 }
 
-impl Question<'_> {
+impl<'a> Question<'a> {
+    fn new(history: &'a History, model: ModelName, options: &'a TransactionOptions) -> Self {
+        Self {
+            history,
+            model,
+            options,
+            facts: OnceCell::new(),
+            without_own_appends: OnceCell::new(),
+        }
+    }
+
     fn shown(&self, verdict: &ClaimedVerdict) -> Result<Proof, Fault> {
         match verdict {
             ClaimedVerdict::Anomalies(results) => self.results(results),
@@ -244,7 +247,7 @@ impl Question<'_> {
         for requested in rules {
             for &rule in requested.simpler().iter().chain([requested]) {
                 if checked.is_err() && serde_json::json!(rule.violation().0) == name {
-                    checked = visibility::check(&claimed, &self.facts()?, rule, requested.is_per_key());
+                    checked = visibility::check(&claimed, self.facts()?, rule, requested.is_per_key());
                 }
             }
         }
@@ -266,7 +269,7 @@ impl Question<'_> {
         };
         let (place, is_prefix) = ("commit_order", self.forbidden(AnomalyKind::LongFork));
         let order = operations(listed, place, self.history)?;
-        let is_complete = visibility::replay(&self.facts()?, &order, rule, is_prefix, place)?;
+        let is_complete = visibility::replay(self.facts()?, &order, rule, is_prefix, place)?;
         Ok(by_commit_order(is_complete, &self.names()))
     }
 
@@ -337,18 +340,20 @@ impl Question<'_> {
         }
         let facts = self.facts()?;
         if let Some(rule) = self.broken_rule(claimed.kind) {
-            return visibility::check(claimed, &facts, rule, false);
+            return visibility::check(claimed, facts, rule, false);
         }
         match claimed.kind {
-            AnomalyKind::LongFork => orders::check(claimed, &facts, Evidence::Data, true),
-            AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects, false),
-            AnomalyKind::NoSnapshotOrder(respects) => orders::check(claimed, &facts, respects, true),
+            AnomalyKind::LongFork => orders::check(claimed, facts, Evidence::Data, true),
+            AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, facts, respects, false),
+            AnomalyKind::NoSnapshotOrder(respects) => orders::check(claimed, facts, respects, true),
             AnomalyKind::Cycle(..) | AnomalyKind::IncompatibleOrder | AnomalyKind::G1b
                 if self.options.own_appends() == OwnAppends::Pending =>
             {
-                cases::check(claimed, &facts.without_own_appends())
+                let parse = || self.parse().map(Facts::without_own_appends);
+                let facts = self.without_own_appends.get_or_init(parse);
+                cases::check(claimed, facts.as_ref().map_err(Fault::clone)?)
             }
-            _ => cases::check(claimed, &facts),
+            _ => cases::check(claimed, facts),
         }
     }
 
@@ -452,8 +457,8 @@ impl Question<'_> {
         }
         let facts = self.facts()?;
         let ran = match snapshots {
-            true => snapshots::run(&facts, &order, respects),
-            false => serial::run(&facts, &order, respects),
+            true => snapshots::run(facts, &order, respects),
+            false => serial::run(facts, &order, respects),
         };
         ran.map_err(|broken| Fault::at(self.history, broken.by, "witness.order", broken.problem))?;
         let shown = match snapshots {
@@ -465,7 +470,12 @@ impl Question<'_> {
         )))
     }
 
-    fn facts(&self) -> Result<Facts<'_>, Fault> {
+    fn facts(&self) -> Result<&Facts<'a>, Fault> {
+        let facts = self.facts.get_or_init(|| self.parse());
+        facts.as_ref().map_err(Fault::clone)
+    }
+
+    fn parse(&self) -> Result<Facts<'a>, Fault> {
         Facts::of(self.history, self.model, self.options)
     }
 
@@ -493,7 +503,7 @@ impl Question<'_> {
         };
         let (facts, mut simpler) = (self.facts()?, rule.simpler().iter().copied());
         Ok(simpler
-            .find(|&simpler| visibility::check(claimed, &facts, simpler, false).is_ok())
+            .find(|&simpler| visibility::check(claimed, facts, simpler, false).is_ok())
             .or(Some(rule)))
     }
 
