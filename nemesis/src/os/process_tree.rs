@@ -121,6 +121,12 @@ impl ProcessTree {
         self.members(Some(leader)).iter().all(Member::is_stopped)
     }
 
+    /// Whether a thread runs, or waits for a processor or a disk.
+    pub(crate) fn is_busy(&self, leader: Option<i32>) -> bool {
+        let members = self.members(leader);
+        (members.iter().flat_map(Member::thread_states)).any(|state| matches!(state, 'R' | 'D'))
+    }
+
     /// Returns the pids under which `/proc` lists the node's processes. They can differ from those in our pid
     /// namespace.
     pub(crate) fn shown(&self, leader: Option<i32>) -> Vec<Pid> {
@@ -161,11 +167,14 @@ pub(crate) struct Member {
 impl Member {
     /// Whether each of its threads is stopped or has exited.
     pub(crate) fn is_stopped(&self) -> bool {
+        self.thread_states()
+            .all(|state| matches!(state, 'T' | 't' | 'Z' | 'X'))
+    }
+
+    fn thread_states(&self) -> impl Iterator<Item = char> + use<> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.shown));
-        threads.into_iter().flatten().flatten().all(|thread| {
-            let stat = Stat::of(&thread.path().join("stat").to_string_lossy());
-            stat.is_none_or(|stat| matches!(stat.state, 'T' | 't' | 'Z' | 'X'))
-        })
+        (threads.into_iter().flatten().flatten())
+            .filter_map(|thread| Some(Stat::of(&thread.path().join("stat").to_string_lossy())?.state))
     }
 
     /// Errors are ignored: the process may have exited, and callers verify the state that results.

@@ -187,6 +187,7 @@ fn supervise(args: &UpArgs, system: &System, network: LabNetwork) -> Result<()> 
         bug: args.bug.map(|bug| bug.name),
         net: args.net,
         host_port: args.port,
+        adapt: None,
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

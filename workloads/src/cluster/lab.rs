@@ -26,7 +26,7 @@ use crate::system::{ARGS, Bindings, Deployment, Role, System, Template};
 use nemesis::backend::lab::{Commands, DiskSpec};
 
 /// Starts local processes, as `[node]` says.
-pub(super) struct LabProvisioner {
+pub(crate) struct LabProvisioner {
     binary: Binary,
     /// The path and SHA-256 of each later version.
     upgrades: Vec<(PathBuf, String)>,
@@ -34,7 +34,11 @@ pub(super) struct LabProvisioner {
     bug: Option<String>,
     network: LabNetwork,
     seat: Option<LabHandle>,
+    adapt: Option<Box<Adapt>>,
 }
+
+/// Changes what a node runs, or its disk.
+pub(crate) type Adapt = dyn Fn(&mut NodeSpec);
 
 impl LabProvisioner {
     pub(super) fn new(system: &System, bug: Option<&str>, network: LabNetwork) -> Result<Self> {
@@ -46,7 +50,21 @@ impl LabProvisioner {
             bug: bug.map(str::to_owned),
             network,
             seat: None,
+            adapt: None,
         })
+    }
+
+    /// For a caller that is already in the lab, and has the program.
+    pub(crate) fn entered(seat: LabHandle, binary: Binary, bug: Option<String>, adapt: Box<Adapt>) -> Self {
+        Self {
+            binary,
+            upgrades: Vec::new(),
+            package: None,
+            bug,
+            network: LabNetwork::Namespaces(lab::Net::Auto),
+            seat: Some(seat),
+            adapt: Some(adapt),
+        }
     }
 }
 
@@ -89,6 +107,7 @@ impl Provisioner for LabProvisioner {
                 LabNetwork::Loopback => lab::Net::Auto,
             },
             host_port: None,
+            adapt: self.adapt.as_deref(),
         };
         Cluster::launch(
             self.seat.take().context("the lab was not entered")?,
@@ -128,6 +147,7 @@ pub(crate) struct LabSpec<'a> {
     pub(crate) net: lab::Net,
     /// The first node's port on the host's loopback; the other nodes get the next ones. Default: any free ports.
     pub(crate) host_port: Option<u16>,
+    pub(crate) adapt: Option<&'a Adapt>,
 }
 
 impl Cluster {
@@ -159,7 +179,10 @@ impl Cluster {
     fn start_nodes(seat: LabHandle, plan: &LabSpec<'_>, loopback: Option<Reservation>) -> Result<Self> {
         let deployment = &plan.start.system.deployment;
         let specs = (0..plan.start.nodes).map(|place| spec(plan, deployment, place));
-        let specs = specs.collect::<Result<Vec<_>>>()?;
+        let mut specs = specs.collect::<Result<Vec<_>>>()?;
+        if let Some(adapt) = plan.adapt {
+            specs.iter_mut().for_each(adapt);
+        }
         // Simulated disks and fake clocks have overhead, so enable them only if a fault needs them.
         let wants = |abilities: &[Ability]| {
             plan.start.faults.iter().any(|fault| match &fault.kind {

@@ -49,7 +49,7 @@ pub(crate) use assertion_output::assertion_files;
 pub(crate) use compose::NODES as DOCKER_NODES;
 pub(crate) use compose::Project;
 pub(crate) use external::{External, parse_endpoint};
-pub(crate) use lab::LabSpec;
+pub(crate) use lab::{LabProvisioner, LabSpec};
 pub(crate) use leader::LeaderProber;
 use leader::ProberSlot;
 pub(crate) use network::enter;
@@ -57,8 +57,8 @@ pub(crate) use network::{Isolation, LabNetwork, NOT_ON_LOOPBACK, is_link_fault, 
 pub(crate) use programs::programs_folder;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
-pub(crate) use replicas::{ReplicaState, divergences};
-pub(crate) use restartable::{Boot, Restartable};
+pub(crate) use replicas::{ReplicaState, divergences, states_of};
+pub(crate) use restartable::{Boot, Restartable, other_files};
 pub(crate) use roles::LivenessProbe;
 pub(crate) use spec::ClusterSpec;
 

@@ -59,17 +59,33 @@ impl Cluster {
         client: &Client,
         limit: Duration,
     ) -> Vec<ReplicaState> {
-        let Some(request) = self.replica_request(system) else {
-            return self.replica_states(system, client, limit).await;
-        };
-        let ask = |member: &Member| {
-            let node = member.client;
-            async move {
-                let (applied, state) = client.replica(system, request, node).await.ok()?;
-                Some((applied, short(state)))
-            }
-        };
-        level(self.serving(), limit, ask).await
+        match self.replica_request(system) {
+            Some(_) => states_of(self.serving(), system, client, limit).await,
+            None => self.replica_states(system, client, limit).await,
+        }
+    }
+}
+
+/// The states of `members`, through `[replica]` or else `[state]`, once they are level or after `limit`.
+pub(crate) async fn states_of(
+    members: &[Member],
+    system: &System,
+    client: &Client,
+    limit: Duration,
+) -> Vec<ReplicaState> {
+    match (&system.replica, &system.state) {
+        (Some(request), _) => {
+            let ask = |member: &Member| {
+                let node = member.client;
+                async move {
+                    let (applied, state) = client.replica(system, request, node).await.ok()?;
+                    Some((applied, short(state)))
+                }
+            };
+            level(members, limit, ask).await
+        }
+        (None, Some(probe)) => level(members, limit, |member| get_state(probe, client, member)).await,
+        (None, None) => Vec::new(),
     }
 }
 

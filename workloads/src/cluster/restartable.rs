@@ -13,7 +13,7 @@ use nix::mount::{MntFlags, umount2};
 use super::joining::await_leader;
 use super::lab::{DATA, LabSpec, roles, spec, stops};
 use super::placeholders::endpoint;
-use super::shell::Script;
+use super::shell::{self, Script};
 use super::{Member, READY_EVERY, STOPPING, ask_to_stop, binary, programs};
 use crate::client::Client;
 use crate::client::embedded::{FORKS, python_script};
@@ -21,8 +21,12 @@ use crate::client::grpc::Grpc;
 use crate::client::program::Programs;
 use crate::system::{System, embedded};
 
-/// The log of a node, in its directory.
-const LOG: &str = "node.log";
+/// What a node's directory holds besides its data and the logs that Ordeal writes.
+pub(crate) fn other_files(dir: &Path) -> Result<Image> {
+    let load = || Image::load(dir, &[DATA, "node.log", "log-sizes.txt", shell::LOG]);
+    // Try twice, because a running node may remove a file while its directory is being read.
+    Ok(load().or_else(|_| load())?)
+}
 
 /// How the nodes are started on their data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +36,8 @@ pub(crate) enum Boot {
     Restart,
     /// A restart in which the program runs under a fork server.
     Forked,
+    /// A restart in which each node waits for [`Restartable::start_node`].
+    Deferred,
 }
 
 /// What the nodes run, and how one thread reaches them.
@@ -136,9 +142,7 @@ impl Restartable {
 
     /// What each node's directory holds besides its data and its log.
     pub(crate) fn load_dirs(&self) -> Result<Vec<Image>> {
-        // Try twice, because a node that is starting may remove a file while its directory is being read.
-        let load = |dir: &PathBuf| Image::load(dir, &[DATA, LOG]).or_else(|_| Image::load(dir, &[DATA, LOG]));
-        Ok(self.dirs().iter().map(load).collect::<Result<_, _>>()?)
+        self.dirs().iter().map(|dir| other_files(dir)).collect()
     }
 
     fn start_lab(&mut self, handle: LabHandle, boot: Boot, record_limit: Option<u64>) -> Result<()> {
@@ -147,6 +151,7 @@ impl Restartable {
             spec.disk.record_limit = record_limit;
             if boot != Boot::First {
                 spec.start_as_restarted();
+                spec.is_deferred = boot == Boot::Deferred;
             }
         }
         let options = LabOptions {
@@ -257,8 +262,17 @@ impl Restartable {
         self.replace_data(data)?;
         match handle {
             Some(handle) => self.start_lab(handle, boot, record_limit),
+            None if boot == Boot::Deferred => self
+                .client
+                .afresh()
+                .map(|it| self.client = it)
+                .map_err(Into::into),
             None => self.start(),
         }
+    }
+
+    pub(crate) fn start_node(&self, place: usize) -> Result<()> {
+        Ok(self.lab()?.backend().start(&self.specs[place].id)?)
     }
 
     /// Starts the nodes again. The client gets new connections.
@@ -286,19 +300,22 @@ impl Restartable {
 
     /// How the first node that has exited did so, and the path of its log.
     pub(crate) fn exit(&self) -> Option<(String, &Path)> {
-        let lab = self.lab.as_ref()?;
-        lab.nodes().iter().find_map(|node| {
-            let Ok(NodeState::Dead { status, .. }) = lab.state(node) else {
-                return None;
-            };
-            let who = if lab.nodes().len() == 1 {
-                "it".to_owned()
-            } else {
-                format!("node {node}")
-            };
-            let how = status.map(|status| format!(" with {status}")).unwrap_or_default();
-            Some((format!("{who} exited{how}"), lab.log(node)?))
-        })
+        (0..self.nodes()).find_map(|place| self.exit_of(place))
+    }
+
+    /// Like [`Self::exit`], for one node.
+    pub(crate) fn exit_of(&self, place: usize) -> Option<(String, &Path)> {
+        let (lab, node) = (self.lab.as_ref()?, &self.specs[place].id);
+        let Ok(NodeState::Dead { status, .. }) = lab.state(node) else {
+            return None;
+        };
+        let who = if lab.nodes().len() == 1 {
+            "it".to_owned()
+        } else {
+            format!("node {node}")
+        };
+        let how = status.map(|status| format!(" with {status}")).unwrap_or_default();
+        Some((format!("{who} exited{how}"), lab.log(node)?))
     }
 
     /// The last lines of each node's log.

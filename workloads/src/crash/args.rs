@@ -12,8 +12,9 @@ use crate::finding::KnownBug;
 use crate::system::planted_bugs::Bug;
 
 /// The flags that do not apply to a command.
-const OF_SYSTEMS: [&str; 7] = [
+const OF_SYSTEMS: [&str; 8] = [
     "system",
+    "scenario",
     "workload",
     "writes",
     "nodes",
@@ -31,6 +32,9 @@ pub(crate) struct CrashArgs {
     /// A workload of the system file, or exercise. Default: sets, appends and transactions on a few keys, or else the file's first
     #[arg(long, value_name = "NAME")]
     pub(super) workload: Option<String>,
+    /// Record a cluster under this scenario instead of the usual situations. With `none`, record the load of a single store
+    #[arg(long, conflicts_with_all = ["replay"], value_name = "NAME")]
+    pub(super) scenario: Option<String>,
     /// Test this shell command instead of a system. It runs in a simulated folder, and once more after a finding
     #[arg(long, value_name = "CMD", value_parser = command, requires = "check", conflicts_with_all = OF_SYSTEMS)]
     pub(super) run: Option<String>,
@@ -47,10 +51,10 @@ pub(crate) struct CrashArgs {
     /// Number of writes in the load. Default: it grows until the store has rotated, resized or compacted its files
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), value_name = "N")]
     pub(super) writes: Option<u32>,
-    /// Time for growing the load and checking states
+    /// Time for checking states. It includes the recording of a cluster, and the growth of a load
     #[arg(long, default_value = "1m", value_parser = duration, value_name = "TIME")]
     pub(super) budget: Duration,
-    /// Number of nodes, which all lose power at the same instant. Default: the fewest that the system allows
+    /// Number of nodes, which all fail at the same instant. Default: the smallest cluster that the system allows
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub(super) nodes: Option<u8>,
     /// Seed for the values and for the order of the states
@@ -62,7 +66,7 @@ pub(crate) struct CrashArgs {
     /// Leave out the states before the first acknowledged write
     #[arg(long)]
     pub(super) skip_creation: bool,
-    /// States to check at once. Default: one for each processor, or two for a server
+    /// States to check at once. Default: one for each processor, two for a server, or three for a cluster
     #[arg(long, value_name = "N")]
     pub(super) jobs: Option<NonZeroUsize>,
     /// Run kvnode with this planted bug (see `list`)
@@ -84,6 +88,12 @@ pub(crate) struct CrashArgs {
     /// For `hunt`: stop once there is a finding and the required states are checked. No effect with known bugs
     #[arg(long, hide = true)]
     pub(super) stop_on_first: bool,
+    /// For `hunt`: begin with the kinds of crash point that the exploration in this folder has left
+    #[arg(long, hide = true, value_name = "DIR")]
+    pub(super) after: Option<PathBuf>,
+    /// For `hunt`: leave out these faults, as `except` in `[scope]` does
+    #[arg(long, hide = true, value_delimiter = ',', value_name = "FAULT,...")]
+    pub(super) except: Vec<String>,
     /// For `replay`: stop after the required states and this many in all. Record no stacks
     #[arg(long, hide = true, value_name = "N")]
     pub(super) enough: Option<u64>,
@@ -98,6 +108,7 @@ impl CrashArgs {
         let disk = self.disk.and_then(|rules| rules.to_possible_value());
         let flags = [
             ("--system", self.run.is_none().then(|| system.to_owned())),
+            ("--scenario", self.scenario.clone()),
             ("--setup", self.setup.clone()),
             ("--run", self.run.clone()),
             ("--check", self.check.clone()),
@@ -106,6 +117,10 @@ impl CrashArgs {
             ("--nodes", self.nodes.map(|nodes| nodes.to_string())),
             ("--disk", disk.map(|value| value.get_name().to_owned())),
             ("--bug", self.bug.map(|bug| bug.name.to_owned())),
+            (
+                "--except",
+                (!self.except.is_empty()).then(|| self.except.join(",")),
+            ),
             ("--budget", Some(format!("{}ms", self.budget.as_millis()))),
             ("--seed", Some(self.seed.to_string())),
         ];

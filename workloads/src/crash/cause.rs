@@ -63,7 +63,8 @@ pub(super) struct Cause {
     pub(super) kill_is_enough: bool,
     /// The number of the call after which a crash with these losses is harmful.
     pub(super) harmful_from: usize,
-    /// The number of the sync that ends the harmful window by making one of the losses impossible, if there is one.
+    /// The number of the call that ends the harmful window, if it is known. If `state` loses something, it is the sync
+    /// that makes one of the losses impossible.
     pub(super) durable_at: Option<usize>,
     /// Whether `state` is minimal. If not, some of `files` may be harmless.
     pub(super) is_reduced: bool,
@@ -232,7 +233,13 @@ impl Cause {
     /// The calls to look up in the code: those that are lost, and the one that makes their loss harmful.
     pub(super) fn calls(&self) -> BTreeSet<usize> {
         let harmful = Some(self.harmful_from).filter(|_| !self.is_before_acknowledgement);
-        let calls = self.files.iter().map(|file| file.first_call).chain(harmful);
+        let harmless = self.durable_at.filter(|_| self.state.is_empty());
+        let calls = self
+            .files
+            .iter()
+            .map(|file| file.first_call)
+            .chain(harmful)
+            .chain(harmless);
         calls.filter(|call| self.is_reduced && *call > 0).collect()
     }
 

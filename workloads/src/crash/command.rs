@@ -428,7 +428,7 @@ fn data_words(timeline: &Timeline<'_>) -> HashSet<String> {
 }
 
 /// The words of an error message, with placeholders for numbers, paths, quoted values and `data`.
-fn constant_words(line: &str, data: Option<&HashSet<String>>) -> String {
+pub(super) fn constant_words(line: &str, data: Option<&HashSet<String>>) -> String {
     let quoted = regex_lite::Regex::new(r#"(^|[\s(\[{=])b?('[^']*'|"[^"]*")"#).expect("valid");
     let line = quoted.replace_all(line, " * ");
     let is_data = |word: &str| {

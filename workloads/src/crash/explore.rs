@@ -11,6 +11,7 @@ use nemesis::disk::{Deviation, Trace};
 use parking_lot::{Mutex, RwLock};
 
 use super::cause::{Cause, Group, Trigger};
+use super::cluster::Coverage;
 use super::findings::FailureGroup;
 use super::names::pattern;
 use super::points::{Points, kind};
@@ -22,7 +23,7 @@ use super::timeline::{Disks, Loss, Timeline};
 use super::workload::{Symptom, Violation};
 
 /// A failure may be reduced for at least this long after the budget has ended.
-const LEAST_OVERTIME: Duration = Duration::from_secs(20);
+pub(super) const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 /// The lines of each node's log that a finding keeps.
 pub(super) const LOG_LINES: usize = 100;
 /// How many groups of failures are printed when they are found. Many may turn out to be one bug.
@@ -79,6 +80,10 @@ pub(super) struct Explored {
     pub(super) kinds_unchecked: Vec<String>,
     /// With `--errors`, how often each fault was injected.
     pub(super) injected: Option<BTreeMap<&'static str, usize>>,
+    /// For a cluster: what was checked in each situation.
+    pub(super) by_situation: Vec<Coverage>,
+    /// For a cluster: what the budget was too short to record.
+    pub(super) lacked_time: Option<String>,
     /// Why it could not continue.
     pub(super) doubt: Option<String>,
     /// Notes for the report about what was not tested.
@@ -562,7 +567,7 @@ impl<'a> Explorer<'a> {
 }
 
 /// Whether one of these `faults` is needed to cause `loss`: a power failure for any loss, a torn write for a tear.
-fn covers(faults: &[String], loss: Loss) -> bool {
+pub(super) fn covers(faults: &[String], loss: Loss) -> bool {
     faults
         .iter()
         .any(|fault| fault == "power-failure" || fault == "torn-write" && loss.is_torn())

@@ -9,6 +9,7 @@ use nemesis::disk::{Image, Trace};
 use nemesis::fault::FilePattern;
 
 use super::cause::{Cause, describe};
+use super::cluster::Scene;
 use super::names::{RandomNames, common, pattern};
 use super::recording::Recording;
 use super::stacks::Stacks;
@@ -59,6 +60,8 @@ pub(super) struct FailureGroup {
     pub(super) recovery: Option<(usize, Arc<[Trace]>)>,
     /// For an injected error: the run that `cause` refers to.
     pub(super) rerun: Option<Arc<Recording>>,
+    /// For a cluster: where it crashed, and how it was started.
+    pub(super) scene: Option<Scene>,
     pub(super) signature: Signature,
     /// The known bugs that accept it.
     pub(super) known: Vec<KnownBug>,
@@ -140,6 +143,7 @@ impl FailureGroup {
             symptoms: BTreeSet::new(),
             recovery: None,
             rerun: None,
+            scene: None,
             known: Vec::new(),
             code: Vec::new(),
             sites: None,

@@ -4,13 +4,14 @@
 //! states between the calls, and `points.rs` and `rounds.rs` order them. `explore.rs` tests each and minimises the
 //! failures, which `cause.rs` words and `findings.rs` groups. `second.rs` does the same for the calls of a recovery.
 //! `sites.rs` splits the findings by the code that made their calls. With `--errors`, `errors.rs` takes the place of
-//! `explore.rs`.
+//! `explore.rs`. `cluster/` records a cluster in its rare situations instead, and explores that.
 //! The method follows ALICE (Pillai et al., OSDI 2014) and PACE (Alagappan et al., OSDI 2016).
 
 mod args;
 mod barrier;
 mod buffering;
 mod cause;
+mod cluster;
 mod command;
 mod errors;
 mod exercise;
@@ -46,11 +47,11 @@ use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use clap::{Args, FromArgMatches};
 use nemesis::backend::lab::LabHandle;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
-use crate::cluster;
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::origin;
 use crate::record::owned;
@@ -59,6 +60,7 @@ use crate::record::system_files::{missing_paths, with_packed_scripts};
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
 pub(crate) use args::CrashArgs;
+pub(crate) use cluster::{Coverage, NO_SCENARIO};
 use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
 use explore::{Explored, Explorer, LOG_LINES, Plan};
@@ -72,7 +74,6 @@ use second::SecondFailures;
 use stacks::Tracer;
 use subject::{Attempt, Place, Profile, Rerun, Subject, Tester};
 use system::SystemSubject;
-pub(crate) use system::unsupported;
 use timeline::Timeline;
 
 /// A second recording may take a quarter of the budget, and at least this long.
@@ -113,7 +114,7 @@ impl Crash {
             let subject = CommandSubject::new(commands.clone(), args.disk.unwrap_or_default());
             (commands.into(), Box::new(subject))
         } else {
-            let replayed = saved.as_ref().map(|(saved, _)| &saved.source);
+            let replayed = saved.as_ref().map(|(saved, _)| saved);
             let subject = SystemSubject::new(&args, system.as_deref().unwrap_or("kvnode"), replayed)?;
             (subject.source.clone(), Box::new(subject))
         };
@@ -130,11 +131,23 @@ impl Crash {
         })
     }
 
+    /// Reads a command line that begins with `crash`.
+    pub(crate) fn parse(words: &[String]) -> Result<Self> {
+        let matches = CrashArgs::augment_args(clap::Command::new("crash")).try_get_matches_from(words)?;
+        Self::new(CrashArgs::from_arg_matches(&matches)?)
+    }
+
+    /// Whether it records a cluster in its situations.
+    pub(crate) fn has_situations(&self) -> bool {
+        self.subject.as_cluster().is_some()
+    }
+
     /// A digest of the programs and files that it tests, wherever they are.
     pub(crate) fn fingerprint(&self) -> Result<String> {
         self.subject.prepare()?;
         let files = BTreeSet::from_iter(self.subject.files()?);
-        let mut parts = BTreeSet::from_iter(files.iter().flat_map(|file| cluster::binary::sha256(file)));
+        let mut parts =
+            BTreeSet::from_iter(files.iter().flat_map(|file| crate::cluster::binary::sha256(file)));
         parts.insert(self.source.variant().to_owned());
         parts.extend(self.source.bug.clone());
         Ok(Sha256::digest(String::from_iter(parts))[..8]
@@ -146,7 +159,7 @@ impl Crash {
     /// Returns the exit code: 0 valid, 1 invalid, 2 unknown. Call it before any thread is started.
     pub(crate) fn run(&self) -> Result<u8> {
         self.subject.prepare()?;
-        let handle = cluster::enter()?;
+        let handle = crate::cluster::enter()?;
         let grade = match &self.saved {
             Some((saved, folder)) => self.replay(saved, folder, &handle)?,
             None => {
@@ -159,7 +172,10 @@ impl Crash {
                 let name = format!("{}-crash{bug}", self.profile.name);
                 let dir = RunDir::create(&self.args.store, &name, jiff::Timestamp::now())?;
                 nemesis::say!("{name}: seed {}, {}", self.args.seed, dir.path().display());
-                let grade = self.explore(&dir, &handle);
+                let grade = match self.subject.as_cluster() {
+                    Some((subject, setup)) => self.explore_cluster(subject, setup, (&dir, &handle)),
+                    None => self.explore(&dir, &handle),
+                };
                 dir.finish()
                     .context("cannot update the links in the results directory")?;
                 grade.with_context(|| format!("no verdict; the files are in {}", dir.path().display()))?
@@ -235,26 +251,41 @@ impl Crash {
             let located = self.locate(plan, &mut explored, (dir, handle))?;
             notes.extend(located);
         }
-        unseen::review(&recording.traces, &mut explored);
+        explored.notes.splice(..0, notes);
+        self.conclude(plan, explored, dir, (calls, subject.distinct_states()), doubt)
+    }
+
+    /// Saves the findings, and writes and prints the results. `distinct` counts the states that were tested.
+    fn conclude(
+        &self,
+        plan: Plan<'_>,
+        mut explored: Explored,
+        dir: &RunDir,
+        (calls, distinct): (usize, usize),
+        doubt: Option<String>,
+    ) -> Result<Grade> {
+        let (timeline, has_failed) = (plan.timeline, !explored.findings.is_empty());
+        unseen::review(&timeline.recording.traces, &mut explored);
         explored.findings = findings::merged(explored.findings);
         explored.doubt = explored.doubt.or_else(|| sites::doubt(&explored.findings));
-        notes.append(&mut explored.notes);
+        let mut notes = std::mem::take(&mut explored.notes);
         notes.extend(sites::notes(&explored.findings, &self.profile.known_bugs));
 
         for (place, finding) in explored.findings.iter().enumerate() {
             Saved::write(
                 &results::folder_of(dir.path(), place),
                 finding,
-                &timeline,
+                timeline,
                 &self.source,
             )?;
         }
         let context = results::Context {
             plan,
             dir: dir.path(),
-            arguments: args.words(&self.source.system),
+            arguments: self.args.words(&self.source.system),
             calls,
-            subject,
+            subject: &*self.subject,
+            distinct,
             doubt,
             notes,
             fingerprint: has_failed.then(|| self.fingerprint().ok()).flatten(),
@@ -264,7 +295,7 @@ impl Crash {
         results.keep_arguments(dir.path())?;
         remember(dir.path())?;
         let report = dir.join("report.html");
-        write_report(&report, page::html(&results, &explored, &timeline))?;
+        write_report(&report, page::html(&results, &explored, timeline))?;
         nemesis::say!("{}report: {}", results.text(), report.display());
         Ok(results.assessment().grade())
     }
@@ -384,6 +415,7 @@ impl Crash {
         let plan = Plan {
             points: &points,
             deadline: Instant::now() + self.args.budget.max(LEAST_RERUN),
+            started: Instant::now(),
             enough: Some(0),
             ..plan
         };
@@ -429,10 +461,10 @@ impl Crash {
         // The calibration does not count against the budget.
         let start = || {
             let deadline = plan.deadline + began.elapsed();
-            // A third of a limit is kept for reductions.
+            // In a hunt, it does, and so does the recording.
             let latest = plan
                 .limit
-                .map_or(deadline, |limit| limit - (limit - plan.started) / 3);
+                .map_or(deadline, |limit| limit.min(plan.started + self.args.budget));
             Plan {
                 deadline: deadline.min(latest),
                 ..plan
@@ -479,10 +511,14 @@ impl Crash {
                 jiff::Timestamp::now(),
             )?,
         };
-        let mut tester = self.subject.tester(&dir, handle)?;
         nemesis::say!("replaying on {}: {}", self.profile.name, saved.cause);
-        let test = move || anyhow::Ok((saved.test(folder, &mut *tester)?, tester.log(20)));
-        let tested = on_thread(test);
+        let tested = on_thread(|| match self.subject.as_cluster() {
+            Some((subject, setup)) => cluster::replay(subject, setup, (saved, folder), (&dir, handle)),
+            None => {
+                let mut tester = self.subject.tester(&dir, handle)?;
+                Ok((saved.test(folder, &mut *tester)?, tester.log(20)))
+            }
+        });
         dir.release()?;
         let (violation, logs) = tested?;
         if violation.is_some()

@@ -72,6 +72,9 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
         "<p>{} <a href=\"calls.txt\">All calls</a></p>",
         Escaped(results.coverage())
     );
+    for situation in &results.by_situation {
+        let _ = writeln!(body, "<p>{}</p>", Escaped(situation.to_string()));
+    }
     for note in &results.notes {
         let _ = writeln!(body, "<p>Note: {}.</p>", prose(note));
     }

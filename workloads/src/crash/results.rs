@@ -11,6 +11,7 @@ use nemesis::disk::{Rules, Trace};
 use serde::{Deserialize, Serialize};
 
 use super::cause::LostFile;
+use super::cluster::{Coverage, Scene};
 use super::explore::{Explored, Plan};
 use super::findings::FailureGroup;
 use super::names::pattern;
@@ -74,6 +75,9 @@ pub(crate) struct Summary {
     points: usize,
     points_checked: usize,
     points_skipped: usize,
+    /// For a cluster: what was checked in each situation.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) by_situation: Vec<Coverage>,
     kinds: usize,
     pub(crate) kinds_unchecked: Vec<String>,
     recoveries: usize,
@@ -93,6 +97,9 @@ pub(crate) struct FindingResult {
     pub(crate) effect: String,
     /// The stacks of its calls, as lines.
     pub(crate) code: Vec<String>,
+    /// For a cluster: the situation and the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scene: Option<Scene>,
     symptoms: BTreeSet<Symptom>,
     pub(crate) signature: Option<Signature>,
     /// The signatures of the other disk errors that the same code mishandles.
@@ -110,6 +117,8 @@ pub(crate) struct FindingResult {
     pub(super) call: usize,
     pub(super) durable_at: Option<usize>,
     before_first_acknowledgement: bool,
+    /// Whether a slow start of the store could cause it, without any bug.
+    pub(crate) may_be_slowness: bool,
     kill_is_enough: bool,
     pub(crate) states: u64,
     pub(crate) seconds: f64,
@@ -123,6 +132,8 @@ pub(super) struct Context<'a> {
     pub(super) arguments: Vec<String>,
     pub(super) calls: usize,
     pub(super) subject: &'a dyn Subject,
+    /// The number of distinct states that were tested.
+    pub(super) distinct: usize,
     /// Why the checks may be unable to fail.
     pub(super) doubt: Option<String>,
     pub(super) fingerprint: Option<String>,
@@ -252,6 +263,8 @@ impl Summary {
             signature: Some(finding.signature.clone()),
             known: identities[place].known.clone(),
             code: finding.code.clone(),
+            scene: finding.scene.clone(),
+            may_be_slowness: finding.violation.is_timeout(),
             joined: finding.joined.clone(),
             recurred: finding.has_recurred,
             first_failure: finding.recovery.as_ref().map(|(point, _)| *point),
@@ -296,6 +309,7 @@ impl Summary {
             points: points.order.len(),
             points_checked: explored.points.len(),
             points_skipped: points.skipped,
+            by_situation: explored.by_situation.clone(),
             kinds: explored.kinds,
             kinds_unchecked: explored.kinds_unchecked.clone(),
             recoveries: explored.recoveries.0,
@@ -306,7 +320,7 @@ impl Summary {
             } else {
                 explored.total - explored.checked - explored.implied
             },
-            images_opened: context.subject.distinct_states(),
+            images_opened: context.distinct,
             seconds: context.plan.started.elapsed().as_secs_f64(),
             findings: explored.findings.iter().enumerate().map(finding).collect(),
             notes,
@@ -329,11 +343,18 @@ impl Summary {
         if self.errors {
             return format!("Injected {} disk errors {kinds}", count(self.states_checked));
         }
-        let mut text = format!(
-            "Checked {} states ({} distinct) at {} of {} crash points {kinds}",
-            count(self.states_checked),
+        let together = self.by_situation.iter().map(|it| it.states_together).sum();
+        let part = match self.by_situation.is_empty() {
             // Reductions open further images.
-            count(self.states_checked.min(self.images_opened as u64)),
+            true => format!(
+                "{} distinct",
+                count(self.states_checked.min(self.images_opened as u64))
+            ),
+            false => format!("{} on the whole cluster", count(together)),
+        };
+        let mut text = format!(
+            "Checked {} states ({part}) at {} of {} crash points {kinds}",
+            count(self.states_checked),
             count(self.points_checked as u64),
             count(self.points as u64),
         );
@@ -364,6 +385,9 @@ impl Summary {
             let _ = writeln!(text, "   check a fix with: {}", finding.command("replay"));
         }
         let _ = writeln!(text, "\n{}", self.coverage());
+        for situation in &self.by_situation {
+            let _ = writeln!(text, "  {situation}");
+        }
         self.notes
             .iter()
             .fold(text, |text, note| text + "note: " + note + "\n")
@@ -385,6 +409,7 @@ impl FindingResult {
             Some(reaction) => vec![reaction.clone(), format!("Then {effect}.")],
             None => vec![format!("After {fault} at call {}, {effect}.", self.call)],
         };
+        facts.extend(self.scene.iter().map(Scene::describe));
         let never_synced = BTreeSet::from_iter(
             self.files
                 .iter()
@@ -445,10 +470,7 @@ fn reaction(finding: &FailureGroup) -> Option<String> {
 
 /// Why the absence of findings is not a pass.
 fn doubt(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
-    let (load, opened) = (
-        &context.plan.timeline.recording.load,
-        context.subject.distinct_states(),
-    );
+    let (load, opened) = (&context.plan.timeline.recording.load, context.distinct);
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
         DoubtKind::CutShort.because(format!("the load ended early: {failure}"))
@@ -471,6 +493,8 @@ fn doubt(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
     } else if explored.has_unreduced {
         DoubtKind::Unconfirmed
             .because("the time ended before a failure was reduced to its cause; increase --budget")
+    } else if let Some(why) = &explored.lacked_time {
+        DoubtKind::OutOfTime.because(why)
     } else if let [first, ..] = &explored.kinds_unchecked[..] {
         let (left, all) = (explored.kinds_unchecked.len(), explored.kinds);
         let (kind, what, advice) = match explored.injected {
@@ -506,13 +530,18 @@ fn situations(plan: Plan<'_>, explored: &Explored) -> Situations {
             .filter(|point| plan.timeline.is_acknowledged(**point))
             .count(),
     };
+    let reached = explored
+        .by_situation
+        .iter()
+        .map(|it| (it.situation.as_str(), it.points_checked));
     let faults = ["power-failure", "torn-write"]
         .into_iter()
         .take_while(|fault| !plan.profile.except.iter().any(|it| it == fault));
     (faults
         .map(|fault| (fault, explored.points.len()))
         .chain(explored.injected.clone().unwrap_or_default())
-        .chain([("acknowledged", acknowledged)]))
+        .chain([("acknowledged", acknowledged)])
+        .chain(reached))
     .map(|(name, points)| (Situation::CrashState(name.to_owned()), points as u64))
     .chain([(Situation::UnsyncedDataLost, explored.lossy)])
     .filter(|(_, count)| *count > 0)

@@ -9,6 +9,7 @@ use nemesis::disk::Image;
 use nemesis::{NodeId, Span};
 use serde::{Deserialize, Serialize};
 
+use super::cluster::Scene;
 use super::command::{self, Commands};
 use super::findings::FailureGroup;
 use super::page;
@@ -22,8 +23,10 @@ use crate::record::folder::write_whole;
 const FILE: &str = "finding.json";
 /// The file with what a command had printed.
 const OUTPUT: &str = "stdin";
-/// The version of the folder's format.
-const FORMAT: u32 = 1;
+/// The file with a cluster's history up to the crash.
+pub(super) const HISTORY: &str = "recording.jsonl";
+/// The newest version of the folder's format. Only a cluster's finding needs it, so the others have version 1.
+const FORMAT: u32 = 2;
 /// The folders, below a node's, of its data and of its other files.
 const PARTS: [&str; 2] = ["data", "files"];
 
@@ -70,8 +73,10 @@ pub(super) struct Saved {
     #[serde(flatten)]
     pub(super) source: Source,
     pub(super) cause: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) scene: Option<Scene>,
     /// How long a healthy start took.
-    startup: Span,
+    pub(super) startup: Span,
     writes: Vec<SavedWrite>,
     acknowledged: usize,
     /// The ranges of `writes` that were concurrent.
@@ -112,7 +117,8 @@ impl Saved {
             value: write.value.to_json(),
         };
         let saved = Self {
-            ordeal: FORMAT,
+            ordeal: if finding.scene.is_some() { FORMAT } else { 1 },
+            scene: finding.scene.clone(),
             source: source.clone(),
             cause: finding.cause.sentence.clone(),
             startup: Span::from_millis(recording.load.startup.as_millis() as u64),
@@ -137,6 +143,9 @@ impl Saved {
         if source.commands.is_some() {
             write_whole(&folder.join(OUTPUT), &past.output.concat())?;
         }
+        if let Some(scene) = &finding.scene {
+            write_whole(&folder.join(HISTORY), &scene.history)?;
+        }
         if own.is_some() {
             write_whole(&folder.join("calls.txt"), page::calls(timeline).as_bytes())?;
         }
@@ -155,13 +164,14 @@ impl Saved {
         let saved: Self =
             serde_json::from_slice(&text).with_context(|| format!("{} is damaged", path.display()))?;
         ensure!(
-            saved.ordeal == FORMAT,
+            (1..=FORMAT).contains(&saved.ordeal),
             "{} was written by a newer version of Ordeal",
             path.display()
         );
         ensure!(
             saved.acknowledged <= saved.writes.len()
                 && saved.source.nodes > 0
+                && saved.scene.iter().all(|it| it.fits(saved.source.nodes))
                 && saved
                     .batches
                     .iter()
@@ -172,15 +182,19 @@ impl Saved {
         Ok(saved)
     }
 
-    /// Tests the state in `folder` again.
-    pub(super) fn test(&self, folder: &Path, tester: &mut dyn Tester) -> Result<Option<Violation>> {
-        let unreadable = |path: &Path| format!("cannot read {}", path.display());
-        let [data, dirs] = PARTS.map(|part| -> Result<Vec<Image>> {
+    /// Each node's data in `folder`, and its other files.
+    pub(super) fn images(&self, folder: &Path) -> [Result<Vec<Image>>; 2] {
+        PARTS.map(|part| {
             let paths = (0..self.source.nodes).map(|place| part_of(folder, place, part));
             paths
                 .map(|path| Image::load(&path, &[]).with_context(|| unreadable(&path)))
                 .collect()
-        });
+        })
+    }
+
+    /// Tests the state in `folder` again.
+    pub(super) fn test(&self, folder: &Path, tester: &mut dyn Tester) -> Result<Option<Violation>> {
+        let [data, dirs] = self.images(folder);
         let path = folder.join(OUTPUT);
         let (dirs, output) = match self.source.commands {
             Some(_) => (
@@ -209,6 +223,10 @@ impl Saved {
             Attempt::Fresh,
         )
     }
+}
+
+pub(super) fn unreadable(path: &Path) -> String {
+    format!("cannot read {}", path.display())
 }
 
 fn part_of(folder: &Path, place: usize, part: &str) -> PathBuf {

@@ -12,13 +12,14 @@ use nemesis::disk::Trace;
 use parking_lot::Mutex;
 
 use super::args::CrashArgs;
+use super::cluster::Setup;
 use super::exercise::Exercise;
 use super::injection::Injection;
 use super::key_value::KeyValue;
 use super::own::Own;
 use super::record::{Size, record, record_with};
 use super::recording::{CrashState, Recording};
-use super::saved::{SavedWorkload, Source};
+use super::saved::{Saved, SavedWorkload, Source};
 use super::store::{Recovery, Store};
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
 use super::timeline::Timeline;
@@ -42,6 +43,7 @@ const REPEATED_GROWTH_SHARE: u32 = 60;
 pub(super) struct SystemSubject {
     pub(super) source: Source,
     system: System,
+    cluster: Option<Setup>,
     workload: Box<dyn Workload>,
     seed: u64,
     /// Set for the workload `exercise`.
@@ -61,7 +63,7 @@ pub(super) struct SystemSubject {
 }
 
 /// Why the states of `system` cannot be explored, if they cannot.
-pub(crate) fn unsupported(system: &System) -> Option<String> {
+fn unsupported(system: &System) -> Option<String> {
     let name = &system.name;
     if system.driver == DriverKind::StdinJson || !system.uses_disk() {
         return Some(format!(
@@ -72,7 +74,7 @@ pub(crate) fn unsupported(system: &System) -> Option<String> {
 }
 
 /// Why `system` cannot run the built-in load, if it cannot.
-fn lacks_key_values(system: &System) -> Option<String> {
+pub(super) fn lacks_key_values(system: &System) -> Option<String> {
     let name = &system.name;
     let missing = ["get", "set"]
         .into_iter()
@@ -81,15 +83,18 @@ fn lacks_key_values(system: &System) -> Option<String> {
 }
 
 impl SystemSubject {
-    /// `typed` is the value of `--system`, and `replayed` the source of the finding to replay.
-    pub(super) fn new(args: &CrashArgs, typed: &str, replayed: Option<&Source>) -> Result<Self> {
+    /// `typed` is the value of `--system`, and `saved` the finding to replay.
+    pub(super) fn new(args: &CrashArgs, typed: &str, saved: Option<&Saved>) -> Result<Self> {
+        let replayed = saved.map(|saved| &saved.source);
         let writes = args.writes.map(|writes| writes as usize);
         let mut system = System::find(typed)?;
         system.require_command()?;
-        if let Some(why) = unsupported(&system) {
+        system.defaults.disk = args.disk.unwrap_or(system.defaults.disk);
+        system.scope.except.extend_from_slice(&args.except);
+        let cluster = Setup::new(&system, args, saved)?;
+        if let (None, Some(why)) = (&cluster, unsupported(&system)) {
             bail!(why);
         }
-        system.defaults.disk = args.disk.unwrap_or(system.defaults.disk);
         let variant = typed
             .rsplit_once(':')
             .map(|(_, variant)| variant)
@@ -108,6 +113,7 @@ impl SystemSubject {
             .min();
         let nodes = replayed
             .map(|saved| saved.nodes)
+            .or(cluster.as_ref().map(|it| it.config.nodes))
             .or(args.nodes.map(usize::from))
             .or(fewest)
             .unwrap_or(1);
@@ -133,7 +139,7 @@ impl SystemSubject {
                     .keys()
                     .next()
                     .cloned()
-                    .or(Some(EXERCISE.to_owned())),
+                    .or(system.exercise.as_ref().map(|_| EXERCISE.to_owned())),
             )
         };
         let own = match replayed {
@@ -175,6 +181,7 @@ impl SystemSubject {
                 commands: None,
             },
             system,
+            cluster,
             workload,
             seed: args.seed,
             writes,
@@ -189,9 +196,53 @@ impl SystemSubject {
             doubt: Mutex::default(),
         })
     }
+
+    pub(super) fn binary(&self) -> &Binary {
+        self.binary.get().expect("prepared")
+    }
+
+    /// A cluster that has not been started, and whose requests time out after `timeout`.
+    pub(super) fn restartable(&self, dir: &RunDir, timeout: Duration) -> Result<Restartable> {
+        let start = StartPlan {
+            system: &self.system,
+            nodes: self.source.nodes,
+            dir,
+            seed: self.seed,
+            faults: &[],
+            has_all_faults: false,
+            functions: None,
+            watches_files: false,
+            owner: std::process::id(),
+        };
+        let plan = LabSpec {
+            start,
+            binary: self.binary(),
+            bug: self.source.bug.as_deref(),
+            net: Net::Auto,
+            host_port: None,
+            adapt: None,
+        };
+        let mut cluster = Restartable::new(&plan, timeout)?;
+        if let Some(reads) = self.workload.own_reads() {
+            cluster.client = cluster.client.clone().verbatim(Some(reads));
+        }
+        if self.is_replay {
+            // The saved copies have the paths and the settings of the original exploration.
+            self.system
+                .node
+                .files
+                .keys()
+                .try_for_each(|name| cluster.pin(name))?;
+        }
+        Ok(cluster)
+    }
 }
 
 impl Subject for SystemSubject {
+    fn as_cluster(&self) -> Option<(&SystemSubject, &Setup)> {
+        Some((self, self.cluster.as_ref()?))
+    }
+
     fn profile(&self) -> Profile {
         let system = &self.system;
         Profile {
@@ -225,7 +276,7 @@ impl Subject for SystemSubject {
             version,
             sha256,
             ..
-        } = self.binary.get().expect("prepared");
+        } = self.binary();
         let program = if version.is_empty() {
             path.display().to_string()
         } else {
@@ -235,36 +286,7 @@ impl Subject for SystemSubject {
     }
 
     fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> {
-        let start = StartPlan {
-            system: &self.system,
-            nodes: self.source.nodes,
-            dir,
-            seed: self.seed,
-            faults: &[],
-            has_all_faults: false,
-            functions: None,
-            watches_files: false,
-            owner: std::process::id(),
-        };
-        let plan = LabSpec {
-            start,
-            binary: self.binary.get().expect("prepared"),
-            bug: self.source.bug.as_deref(),
-            net: Net::Auto,
-            host_port: None,
-        };
-        let mut cluster = Restartable::new(&plan, TIMEOUT)?;
-        if let Some(reads) = self.workload.own_reads() {
-            cluster.client = cluster.client.clone().verbatim(Some(reads));
-        }
-        if self.is_replay {
-            // The saved copies have the paths and the settings of the original exploration.
-            self.system
-                .node
-                .files
-                .keys()
-                .try_for_each(|name| cluster.pin(name))?;
-        }
+        let cluster = self.restartable(dir, TIMEOUT)?;
         let mut store = Store::new(cluster, handle, &self.system, &*self.workload)?;
         if self.exercise_seed.is_some() {
             let here = crate::cluster::programs_folder(&self.system, dir)?;
@@ -274,7 +296,7 @@ impl Subject for SystemSubject {
     }
 
     fn files(&self) -> Result<Vec<PathBuf>> {
-        let mut files = vec![self.binary.get().expect("prepared").path.clone()];
+        let mut files = vec![self.binary().path.clone()];
         if let (Some(file), Some(here)) = (&self.system.file, &self.system.here) {
             let document = toml::from_str(&std::fs::read_to_string(file)?)?;
             files.extend(SystemFiles::find(&document, self.source.variant(), here, here)?.files);

@@ -81,6 +81,11 @@ pub(super) struct Violation {
 }
 
 impl Violation {
+    /// Whether the store may only have been too slow: no check failed, and no data was wrong.
+    pub(super) fn is_timeout(&self) -> bool {
+        self.symptom == Symptom::DoesNotOpen && self.check.is_none()
+    }
+
     /// A key that distinguishes different failures of `--check`, or the failures of different requests.
     pub(super) fn check_key(&self) -> Option<(String, String)> {
         let check = self.check.as_ref();

@@ -39,6 +39,7 @@ mod node_logs;
 mod observer;
 mod online;
 mod pacing;
+pub(crate) mod player;
 mod pods;
 mod points;
 mod probes;

@@ -113,6 +113,7 @@ impl Tally {
 /// The progress display.
 #[derive(Debug)]
 pub(crate) struct Live {
+    is_silent: bool,
     inner: Mutex<Inner>,
 }
 
@@ -164,7 +165,18 @@ impl Live {
             verdict: NOT_JUDGED.to_owned(),
         };
         Self {
+            is_silent: false,
             inner: Mutex::new(inner),
+        }
+    }
+
+    /// A display that shows nothing.
+    pub(crate) fn silent() -> Self {
+        let live = Self::new(Duration::ZERO);
+        live.finish();
+        Self {
+            is_silent: true,
+            ..live
         }
     }
 
@@ -176,6 +188,7 @@ impl Live {
                     .lines
                     .println(nemesis::os::out::inert(&crate::secrets::redact_message(line)));
             }
+            None if self.is_silent => {}
             None => nemesis::say!("{line}"),
         }
     }

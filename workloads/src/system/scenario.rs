@@ -33,7 +33,16 @@ pub(crate) struct Scenario {
 }
 
 pub(crate) fn built_in() -> Scenarios {
-    let mut file: BTreeMap<String, Scenarios> = toml::from_str(BUILT_IN).expect("tested");
+    parse(BUILT_IN)
+}
+
+/// The scenarios that bring about the situations of `workloads crash`.
+pub(crate) fn situations() -> Scenarios {
+    parse(include_str!("../../../systems/scenarios/situations.toml"))
+}
+
+fn parse(text: &str) -> Scenarios {
+    let mut file: BTreeMap<String, Scenarios> = toml::from_str(text).expect("tested");
     file.remove("scenario").unwrap_or_default()
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Assessment, DoubtKind, Grade};
+use super::{Assessment, Grade};
 
 /// A search passes only if at least one in every `PASSES_OF` runs has passed.
 const PASSES_OF: usize = 3;
@@ -43,7 +43,7 @@ pub(crate) enum End {
 pub(crate) struct HuntRuns<'a> {
     /// Each run, with the families of the faults that took effect in it.
     pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
-    /// The result of the search's `crash` stage, if it had one.
+    /// The findings of the crash states, and those of their doubts that prevent a pass.
     pub(crate) crash_stage: Option<&'a Assessment>,
     /// Whether it has faults to inject.
     pub(crate) has_faults: bool,
@@ -91,7 +91,6 @@ impl HuntRuns<'_> {
         let first = |wanted| self.runs.iter().position(|(it, _)| *it == wanted);
         let finished = self.runs.len() - self.count(Contribution::CutShort);
         let is_all = |wanted| self.count(wanted) > 0 && self.count(wanted) >= finished;
-        let mut stage_doubts = self.crash_stage.iter().flat_map(|it| it.doubts());
         let decided = self.faults(|it| it == Contribution::Pass);
         if let Some(run) = first(Contribution::NewBug) {
             Conclusion::Found(run)
@@ -109,7 +108,7 @@ impl HuntRuns<'_> {
             Conclusion::RuleOpen(run)
         } else if let Some(run) = first(Contribution::Bypassed) {
             Conclusion::Bypassed(run)
-        } else if stage_doubts.any(|it| it.kind != DoubtKind::OutOfTime) {
+        } else if self.crash_stage.is_some_and(|it| !it.doubts().is_empty()) {
             Conclusion::CrashStageInconclusive
         } else if is_all(Contribution::KnownBug) {
             Conclusion::OnlyKnownBugs

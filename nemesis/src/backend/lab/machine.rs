@@ -396,6 +396,10 @@ impl Machine {
         self.tree.shown(self.pid().map(Pid::as_raw))
     }
 
+    pub(super) fn is_busy(&self) -> bool {
+        self.tree.is_busy(self.pid().map(Pid::as_raw))
+    }
+
     pub(crate) fn pid(&self) -> Option<Pid> {
         match *self.process.lock() {
             Process::Alive(pid) => Some(pid),

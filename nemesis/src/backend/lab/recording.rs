@@ -38,6 +38,11 @@ impl Lab {
         self.machine(node).ok()?.with_disk(Disk::take_trace)?
     }
 
+    /// Whether one of a node's threads runs, or waits for a processor or a disk.
+    pub fn is_busy(&self, node: &NodeId) -> bool {
+        self.machine(node).is_ok_and(|machine| machine.is_busy())
+    }
+
     /// Sends SIGTERM to a node's program, and waits at most `timeout` for it to exit.
     pub fn terminate(&self, node: &NodeId, timeout: Duration) {
         if let Ok(machine) = self.machine(node) {

@@ -1,253 +1,301 @@
-//! The `crash` stage of a hunt: `workloads crash` on a single node, with a share of the budget.
+//! The crash states of a hunt: turns of `workloads crash`, which together get a share of the budget.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nemesis::Ability;
 use serde::Serialize;
 
 use super::args::HuntArgs;
 use super::space::Space;
 use crate::campaign::{Finished, Job, bound};
 use crate::config::{Flag, RunSpec};
-use crate::crash::{FindingResult, Summary, unsupported};
+use crate::crash::{Coverage, Crash, FindingResult, Summary};
+use crate::record::folder::folders;
 use crate::record::owned;
 use crate::verdict::company::{Demands, Review};
-use crate::verdict::{Assessment, DoubtKind};
+use crate::verdict::{Assessment, Doubt, DoubtKind, Grade};
 
-/// The stage's budget is the hunt's budget divided by this. That budget is doubled if other runs execute in parallel
-/// with the stage.
+/// The turns get the hunt's budget divided by this. A turn counts half if other runs execute beside it.
 const SHARE: u32 = 5;
-/// The stage is skipped if its share is below the first limit, and never gets more than the second.
-const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
-/// The stage's results directory, inside the hunt's.
+/// The longest that one turn counts.
+const LONGEST: Duration = Duration::from_secs(60);
+/// The shortest turn of a single store, and of a cluster, whose recording takes longer.
+const SHORTEST: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(20)];
+/// A turn must have time for this many starts of the store. Its recording alone takes about half of them.
+const STARTS: u32 = 6;
+/// The turns' results directory, inside the hunt's.
 pub(super) const FOLDER: &str = "crash";
-/// The file in the stage's directory that records how many seconds into the hunt the stage began.
+/// The file in that directory that records how many seconds into the hunt the last turn began.
 const BEGAN: &str = "began";
-/// The file in the stage's directory that records its [share](Planned::share), in seconds.
-const ALLOWED: &str = "share";
+/// The file that records how many seconds of the share were used before the last turn, and with it.
+const USED: &str = "used";
 /// The range for the number of writes in a shortened load. Checking one crash state requires starting the system once,
 /// so the budget limits how many states can be checked. If it allows fewer starts than the upper limit, the load is
 /// shortened to one write per start, but to no fewer writes than the lower limit. A longer load would produce many more
 /// crash states than could be checked.
 const FEW_WRITES: (u32, u32) = (16, 64);
-/// The kind of finding that a slow start of the store can cause even if the store has no bug.
-const DOES_NOT_OPEN: &str = "does-not-open";
 
-/// The part of `crash.json` that a hunt reports.
+/// The result of the last turn, with the totals of all. No turn follows one that prevents a pass.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct CrashStage {
     headline: String,
     states_checked: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) by_situation: Vec<Coverage>,
     findings: Vec<FindingResult>,
     report: PathBuf,
     began_s: f64,
-    /// Why the stage is inconclusive, regardless of its findings.
+    /// Why the turn is inconclusive, regardless of its findings.
     inconclusive: Option<String>,
+    /// Its findings, and those of its doubts that prevent a pass.
     #[serde(skip)]
     pub(super) assessment: Assessment,
+    /// Whether another turn would check new states.
+    #[serde(skip)]
+    has_more: bool,
 }
 
-/// A `crash` stage that the hunt has planned but not yet run.
+/// The turns that a hunt may run.
 #[derive(Debug)]
 pub(super) struct Planned {
     arguments: Vec<String>,
+    seed: u64,
     /// The hunt's budget.
     budget: Duration,
-    /// Whether the hunt's other runs also use a single node. If so, the stage runs first and must reach a verdict.
-    pub(super) is_main: bool,
+    pub(super) is_cluster: bool,
+}
+
+/// What the hunt knows when it considers a turn.
+#[derive(Clone, Copy)]
+pub(super) struct Moment {
+    pub(super) elapsed: Duration,
+    /// The number of clusters that run at once.
+    pub(super) width: usize,
+    pub(super) startup: Duration,
 }
 
 impl Planned {
-    /// Plans the stage. Returns `None` if the system does not support it, or the user's flags exclude it.
+    /// Returns `None` if the system does not support `crash`, or the user's flags exclude it.
     pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Option<Self> {
-        let config = &space.config;
+        let (config, is_cluster) = (&space.config, space.config.nodes > 1);
         let is_narrowed = args.runs.is_some()
             || !typed.omits(Flag::Nemesis)
             || !typed.omits(Flag::Workload)
+            || !typed.param.is_empty()
             || typed.simulate
-            || (args.except.iter()).any(|name| name == "power-failure" || name == "torn-write");
-        // Skip the stage for a clustered system, which need not be durable on a single node. The exception is a hunt
-        // whose other runs already test power failures on a single node.
-        let mut alone = space
-            .sizes
-            .iter()
-            .filter(|set| set.nodes == 1 && typed.consistency.is_none());
-        let has_single_node = config.nodes == 1
-            || alone.any(|set| {
-                set.all()
-                    .iter()
-                    .any(|it| it.kind.needs() == Ability::PowerFailure)
-            });
-        let is_possible = has_single_node
-            && config.is_in_lab()
-            && !config.is_on_loopback()
-            && unsupported(&config.system).is_none();
+            || is_cluster && typed.consistency.is_some()
+            || args.except.iter().any(|name| name == "power-failure");
+        let is_possible = config.is_in_lab() && !config.is_on_loopback() && space.sizes[0].survives_outage();
         // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
         let flags = [
             "crash".to_owned(),
             "--skip-creation".to_owned(),
-            "--nodes=1".to_owned(),
+            format!("--nodes={}", config.nodes),
             format!("--system={}", config.system_name),
-            format!("--seed={}", args.seed),
         ];
         let flags = (flags.into_iter())
             .chain((!args.keep_going).then(|| "--stop-on-first".to_owned()))
+            .chain(args.except.iter().map(|name| format!("--except={name}")))
             .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
             .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")));
-        (is_possible && !is_narrowed && args.budget() / SHARE >= LIMITS.0).then(|| Self {
+        let planned = Self {
             arguments: flags.collect(),
+            seed: args.seed,
             budget: args.budget(),
-            is_main: config.nodes == 1,
-        })
+            is_cluster,
+        };
+        let is_supported =
+            || Crash::parse(&planned.arguments).is_ok_and(|it| it.has_situations() == is_cluster);
+        (is_possible && !is_narrowed && planned.budget / SHARE >= planned.shortest() && is_supported())
+            .then_some(planned)
     }
 
-    /// The part of the hunt's budget that the stage gets.
-    fn share(&self) -> Duration {
-        (self.budget / SHARE).min(LIMITS.1)
+    fn shortest(&self) -> Duration {
+        SHORTEST[usize::from(self.is_cluster)]
     }
 
-    /// Creates an empty directory for the stage, and records in it that the stage begins `elapsed` into the hunt.
-    pub(super) fn begin(&self, out: &Path, elapsed: Duration) -> std::io::Result<()> {
-        CrashStage::discard(out);
-        let folder = out.join(FOLDER);
-        std::fs::create_dir_all(&folder)?;
-        std::fs::write(folder.join(ALLOWED), self.share().as_secs().to_string())?;
-        std::fs::write(folder.join(BEGAN), elapsed.as_secs_f64().to_string())
+    /// How much of the share the next turn takes. The share is divided into equal turns.
+    fn portion(&self, used: Duration) -> Duration {
+        let left = (self.budget / SHARE).saturating_sub(used);
+        left / (left.div_duration_f64(LONGEST).round() as u32).max(1)
     }
 
-    /// Whether the hunt in `out` still needs the stage. A complete one is repeated only if it ran out of time without a
-    /// finding, and would now get more.
-    pub(super) fn is_needed(&self, out: &Path) -> bool {
-        let is_out_of_time = CrashStage::read(out).is_some_and(|stage| {
-            let mut doubts = stage.assessment.doubts().iter();
-            stage.findings.is_empty() && doubts.any(|it| it.kind == DoubtKind::OutOfTime)
-        });
-        let allowed = std::fs::read_to_string(out.join(FOLDER).join(ALLOWED));
-        let gets_more = allowed.is_ok_and(|it| it.parse().is_ok_and(|it: u64| it < self.share().as_secs()));
-        !CrashStage::is_complete(out) || is_out_of_time && gets_more
+    /// Whether a turn should start now. The turns are spread over the budget. Those of a cluster begin a little later,
+    /// because they keep the processors busy, and the classic scenarios find shallow bugs sooner.
+    pub(super) fn is_due(&self, out: &Path, elapsed: Duration) -> bool {
+        let used = used(out);
+        let delay = self.portion(used) * u32::from(self.is_cluster) * 3 / 2;
+        elapsed >= used * SHARE + delay && CrashStage::read(out).is_none_or(|it| it.has_more)
     }
 
-    /// Whether the crash stage should start now. In a single-node hunt, it starts at once. Otherwise it waits for the
-    /// ordinary runs, because it keeps a processor busy. It is then due once the startup time has been measured, and
-    /// either the hunt has tried everything or at most half of the budget would be `left` after the next run.
-    pub(super) fn is_due(&self, is_measured: bool, left: Duration, has_tried_all: impl Fn() -> bool) -> bool {
-        self.is_main || is_measured && (left <= self.budget / 2 || has_tried_all())
-    }
-
-    /// Returns the job that runs the stage, or `None` if there is too little time for it. `left` is the hunt's
-    /// remaining budget, and `width` is the number of clusters that run at once. `startup` is the store's startup time,
-    /// or `None` if no run has measured it yet.
-    pub(super) fn job(
-        &self,
-        out: &Path,
-        left: Duration,
-        width: usize,
-        startup: Option<Duration>,
-    ) -> Option<Job> {
-        let budget = (self.share() * if width > 1 { 2 } else { 1 }).min(left / 2);
-        let starts = startup.map_or(u32::MAX, |it| budget.div_duration_f64(it) as u32);
+    /// Returns the job of the next turn, or `None` if the share or the budget has too little time for it.
+    pub(super) fn job(&self, out: &Path, now: Moment) -> Option<Job> {
+        let (portion, left) = (self.portion(used(out)), self.budget.saturating_sub(now.elapsed));
+        let budget = (portion * if now.width > 1 { 2 } else { 1 }).min(left * 2 / 3);
+        let (starts, turns) = (budget.div_duration_f64(now.startup) as u32, turns(out));
         let mut arguments = self.arguments.clone();
-        arguments.push(format!("--budget={}s", budget.as_secs()));
-        arguments.push(format!("--within={}s", left.as_secs() / 4 * 3));
-        arguments.extend((starts < FEW_WRITES.1).then(|| format!("--writes={}", starts.max(FEW_WRITES.0))));
-        (budget >= LIMITS.0).then(|| Job {
+        arguments.extend([
+            format!("--seed={}", self.seed.wrapping_add(turns.len() as u64)),
+            format!("--budget={}s", budget.as_secs()),
+            format!("--within={}s", left.as_secs() * 9 / 10),
+        ]);
+        arguments.extend(
+            turns
+                .last()
+                .map(|(folder, _)| format!("--after={}", folder.display())),
+        );
+        if !self.is_cluster && starts < FEW_WRITES.1 {
+            arguments.push(format!("--writes={}", starts.max(FEW_WRITES.0)));
+        }
+        (budget >= self.shortest() && starts >= STARTS).then(|| Job {
             label: format!("{:38}", "crash states"),
             arguments,
-            timeout: bound(LIMITS.1 * 2, LIMITS.1),
+            timeout: bound(budget * 2, LONGEST * 2),
             store: Some(out.join(FOLDER)),
             ..Job::default()
         })
     }
+
+    /// Records that a turn begins `elapsed` into the hunt.
+    pub(super) fn begin(&self, out: &Path, elapsed: Duration) -> std::io::Result<()> {
+        let (folder, used) = (out.join(FOLDER), used(out));
+        std::fs::create_dir_all(&folder)?;
+        let shares = [used, used + self.portion(used)].map(|it| it.as_secs_f64());
+        let progress = serde_json::json!([turns(out).len(), shares]);
+        std::fs::write(folder.join(USED), progress.to_string())?;
+        std::fs::write(folder.join(BEGAN), elapsed.as_secs_f64().to_string())
+    }
+}
+
+/// The folder and the results of each turn that ran to its end or has a finding, oldest first.
+fn turns(out: &Path) -> Vec<(PathBuf, Summary)> {
+    let all = folders(&out.join(FOLDER));
+    let all = all.iter().flat_map(|test| folders(test));
+    let all = all.filter_map(|it| Some((it.canonicalize().ok()?, Summary::read(&it).ok()??)));
+    let is_whole = |it: &Summary| {
+        it.assessment()
+            .doubts()
+            .iter()
+            .all(|it| it.kind != DoubtKind::Interrupted)
+    };
+    all.filter(|(_, it)| !it.findings.is_empty() || is_whole(it))
+        .collect()
+}
+
+/// How much of the share the turns have used. One that did not finish is repeated, and so does not count.
+fn used(out: &Path) -> Duration {
+    let (text, turns) = (std::fs::read(out.join(FOLDER).join(USED)), turns(out));
+    let seconds = match serde_json::from_slice::<(usize, [f64; 2])>(&text.unwrap_or_default()) {
+        Ok((earlier, shares)) => shares[usize::from(turns.len() > earlier)],
+        Err(_) => turns.iter().map(|(_, it)| it.seconds).sum(),
+    };
+    Duration::try_from_secs_f64(seconds).unwrap_or_default()
+}
+
+/// Whether a hunt can pass despite this doubt. A cluster's situation may fail to come about, as a scenario's may.
+fn is_tolerated(doubt: &Doubt, is_cluster: bool) -> bool {
+    doubt.kind == DoubtKind::OutOfTime || is_cluster && doubt.kind == DoubtKind::SituationMissed
 }
 
 impl CrashStage {
-    /// Whether the hunt in `out` has a stage that ran to its end.
-    pub(super) fn is_complete(out: &Path) -> bool {
-        let is_whole = |it: &Summary| {
-            it.assessment()
-                .doubts()
-                .iter()
-                .all(|it| it.kind != DoubtKind::Interrupted)
-        };
-        Self::summary(out).is_some_and(|(_, it)| !it.findings.is_empty() || is_whole(&it))
+    pub(super) fn turn_count(out: &Path) -> usize {
+        turns(out).len()
     }
 
-    /// How long the hunt in `out` had searched when its stage ended. `None` unless the stage is complete.
+    /// How long the hunt in `out` had searched when its last turn ended.
     pub(super) fn ended(out: &Path) -> Option<Duration> {
-        let (_, summary) = Self::summary(out).filter(|_| Self::is_complete(out))?;
-        Duration::try_from_secs_f64(Self::read(out)?.began_s + summary.seconds).ok()
+        Duration::try_from_secs_f64(Self::read(out)?.began_s + turns(out).last()?.1.seconds).ok()
     }
 
-    /// Decides whether to accept the stage's result, or to repeat the stage alone because parallel runs may have
-    /// disturbed it. A stage that merely ran out of time is not repeated.
-    pub(super) fn review(out: &Path, run: &Finished) -> Review {
-        let Some(Self { assessment, .. }) = Self::read(out) else {
+    /// Decides whether to accept a turn's result, or to repeat the turn alone because parallel runs may have disturbed
+    /// it. A turn that merely ran out of time is not repeated.
+    pub(super) fn review(run: &Finished) -> Review {
+        let folder = run.ran.folder.as_deref();
+        let Some(stage) = folder.and_then(|it| Some(Self::of(it, Summary::read(it).ok()??))) else {
             return Review::Accept;
         };
         let demands = Demands {
-            has_deadlines: assessment
-                .findings
-                .iter()
-                .all(|it| it.signature.what == DOES_NOT_OPEN),
-            must_pass: assessment
-                .doubts()
-                .iter()
-                .any(|it| it.kind != DoubtKind::OutOfTime),
+            has_deadlines: stage.findings.iter().all(|it| it.may_be_slowness),
+            must_pass: !stage.assessment.doubts().is_empty(),
             ..Demands::default()
         };
-        match run.company.review(Some(&assessment), demands) {
+        match run.company.review(Some(&stage.assessment), demands) {
             Review::Accept => Review::Accept,
             Review::Repeat | Review::Confirm => Review::Repeat,
         }
     }
 
-    fn summary(out: &Path) -> Option<(PathBuf, Summary)> {
-        let folder = out.join(FOLDER).join("latest").canonicalize().ok()?;
-        Summary::read(&folder).ok()?.map(|summary| (folder, summary))
-    }
-
-    /// The results of the stage of the hunt in `out`, if it had one.
-    pub(super) fn read(out: &Path) -> Option<Self> {
-        let (folder, summary, assessment) = match Self::summary(out) {
-            Some((folder, summary)) => {
-                let assessment = summary.assessment();
-                (folder, summary, assessment)
-            }
-            None => {
-                let folder = out.join(FOLDER).canonicalize().ok()?;
-                let mut summary = Summary::default();
-                "it ended without a verdict".clone_into(&mut summary.headline);
-                let doubt = DoubtKind::CutShort
-                    .because(format!("{}; see why with `workloads crash`", summary.headline));
-                (folder, summary, Assessment::new(Vec::new(), [doubt]))
-            }
-        };
-        let began = std::fs::read_to_string(out.join(FOLDER).join(BEGAN));
-        Some(Self {
+    fn of(folder: &Path, summary: Summary) -> Self {
+        let (whole, is_cluster) = (summary.assessment(), !summary.by_situation.is_empty());
+        let doubts = whole.doubts().iter().filter(|it| !is_tolerated(it, is_cluster));
+        let assessment = Assessment::new(whole.findings.clone(), doubts.cloned());
+        Self {
+            has_more: assessment.grade() != Grade::Fail
+                && assessment.doubts().is_empty()
+                && (is_cluster || !whole.doubts().is_empty()),
             headline: summary.headline,
             states_checked: summary.states_checked,
+            by_situation: summary.by_situation,
             findings: summary.findings,
             report: folder.join("report.html"),
-            began_s: began.ok().and_then(|it| it.parse().ok()).unwrap_or(0.0),
-            inconclusive: assessment.listed_doubts().pop(),
+            began_s: 0.0,
+            inconclusive: whole.listed_doubts().pop(),
             assessment,
-        })
+        }
     }
 
-    pub(super) fn discard(out: &Path) {
-        owned::remove(&out.join(FOLDER));
+    /// The results of the turns of the hunt in `out`, if one has ended.
+    pub(super) fn read(out: &Path) -> Option<Self> {
+        let mut turns = turns(out);
+        let (folder, last) = turns.pop()?;
+        let mut stage = Self::of(&folder, last);
+        let mut earlier = BTreeMap::<String, Vec<Coverage>>::new();
+        for (_, turn) in turns {
+            stage.states_checked += turn.states_checked;
+            for it in turn.by_situation {
+                earlier.entry(it.situation.clone()).or_default().push(it);
+            }
+        }
+        for total in &mut stage.by_situation {
+            let same = earlier.remove(&total.situation).unwrap_or_default();
+            same.iter().for_each(|it| total.add(it));
+        }
+        stage.by_situation.extend(earlier.into_values().flatten());
+        let began = std::fs::read_to_string(out.join(FOLDER).join(BEGAN));
+        stage.began_s = began.ok().and_then(|it| it.parse().ok()).unwrap_or(0.0);
+        Some(stage)
     }
 
-    /// Describes the stage's first new finding or, if it has none, the reason why the stage is inconclusive.
+    /// The result of a turn that ended by itself without a verdict. `why` has its last words.
+    pub(super) fn failed(out: &Path, why: &str) -> Self {
+        let mut summary = Summary::default();
+        summary.headline = format!("no verdict; `workloads crash` shows why. It ended with: {why}");
+        Self::of(&out.join(FOLDER), summary)
+    }
+
+    /// Deletes what an unfinished turn has left.
+    pub(super) fn tidy(out: &Path) {
+        let (kept, all) = (turns(out), folders(&out.join(FOLDER)));
+        let is_kept = |it: &PathBuf| kept.iter().any(|(turn, _)| turn.file_name() == it.file_name());
+        let left = all
+            .iter()
+            .flat_map(|test| folders(test))
+            .filter(|it| !is_kept(it));
+        left.for_each(|it| owned::remove(&it));
+    }
+
+    /// Describes the first new finding or, if there is none, the reason why the last turn is inconclusive.
     pub(super) fn problem(&self) -> Option<String> {
         let new = self.findings.iter().find(|finding| finding.known.is_none());
         new.map(|it| format!("{}; see {}", it.cause, self.report.display()))
             .or(self.inconclusive.clone())
     }
 
-    pub(super) fn folder(&self) -> Option<PathBuf> {
-        self.report.parent().map(Path::to_owned)
+    /// The folders of the turns that have findings.
+    pub(super) fn folders(out: &Path) -> impl Iterator<Item = PathBuf> {
+        let turns = turns(out).into_iter();
+        turns.filter_map(|(folder, it)| (!it.findings.is_empty()).then_some(folder))
     }
 
     pub(super) fn line(&self) -> String {

@@ -92,7 +92,6 @@ impl FaultSet {
             Event::Log {
                 pattern: ".".to_owned(),
             },
-            Event::Fsync { side, files: None },
             Event::Rename { side, files: None },
         ];
         if !config.system.deployment.callers(config.nodes).is_empty() {

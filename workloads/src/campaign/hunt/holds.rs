@@ -25,29 +25,17 @@ const LENGTHS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_s
 /// snapshot arrives while the node is held. Each operator action then gets a run of its own.
 pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
     has_snapshots(plan).then_some(())?;
-    sweep_calls(plan, During::Snapshot, Target::All)
+    sweep_calls(plan, During::Snapshot)
 }
 
 /// Plans a sweep over the file calls that nodes make during an election.
 pub(super) fn votes(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep_calls(plan, During::Election, Target::All)
-}
-
-/// Plans a sweep over the file calls that a node makes while it restarts.
-pub(super) fn startup(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep_calls(plan, During::Restart, Target::All)
+    sweep_calls(plan, During::Election)
 }
 
 /// Plans a sweep over the file calls that nodes make while they serve the load.
 pub(super) fn calls(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep_calls(plan, During::Load, Target::All)
-}
-
-/// Plans a sweep over the file calls that an operator action causes. Successive runs take the actions in turn.
-pub(super) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
-    let actions = actions(plan);
-    let action = &actions[plan.round.checked_rem(actions.len())?];
-    sweep_calls(plan, During::Action(action.label()), target(action)?)
+    sweep_calls(plan, During::Load)
 }
 
 /// Plans sweeps that hold connections between nodes, one for each situation (such as an election).
@@ -147,24 +135,16 @@ fn length(plan: &Timeline<'_>) -> Duration {
     tries.max(plan.pace.overhead * 3).clamp(LENGTHS.0, LENGTHS.1)
 }
 
-fn sweep_calls(plan: &mut Timeline<'_>, during: During, target: Target) -> Option<()> {
-    // Ask the hunt's full fault set whether renames can be observed. `plan.faults` drops that event once a trigger has
-    // waited for it in vain, but a sweep creates the situations in which files are renamed.
+fn sweep_calls(plan: &mut Timeline<'_>, during: During) -> Option<()> {
+    let (side, files) = (Side::Before, None);
     plan.space.sizes[0]
-        .observes(&Event::Rename {
-            side: Side::Before,
-            files: None,
-        })
+        .observes(&Event::Rename { side, files })
         .then_some(())?;
-    sweep(
-        plan,
-        Hold {
-            during,
-            target,
-            ..Hold::of(&named("hold-call")[0])?
-        },
-        length(plan),
-    )
+    let mut hold = Hold::of(&named("hold-call")[0])?;
+    if plan.space.has_crash_states {
+        (hold.meanwhile).retain(|it| !matches!(it, Meanwhile::Kill | Meanwhile::PowerFailure));
+    }
+    sweep(plan, Hold { during, ..hold }, length(plan))
 }
 
 /// The number of operator actions that the hunt may run.

@@ -63,7 +63,7 @@ use crate::verdict::Grade;
 use crate::verdict::company::Review;
 use crate::verdict::search::End;
 use crate::workload::AnyWorkload;
-use crash::CrashStage;
+use crash::{CrashStage, Moment};
 use executed::Executed;
 use experiment::{Entry, Experiment, Faults};
 use observe::{Behaviours, Observation};
@@ -106,9 +106,11 @@ pub(crate) struct Hunt {
 impl Hunt {
     /// Validates the settings. `typed` has the flags of `run` that the user gave.
     pub(crate) fn new(args: HuntArgs, typed: &RunSpec, pods: Option<Pods>) -> Result<Self> {
-        let space = Space::new(typed, &args)?;
+        let mut space = Space::new(typed, &args)?;
+        let crash = crash::Planned::new(&args, typed, &space);
+        space.has_crash_states = crash.is_some();
         Ok(Self {
-            crash: crash::Planned::new(&args, typed, &space),
+            crash,
             args,
             space,
             pods,
@@ -143,9 +145,7 @@ impl Hunt {
         if executor.execute(limit, &mut session)?.interrupted {
             session.end = End::Interrupted;
         }
-        if session.is_exploring {
-            CrashStage::discard(&out);
-        }
+        CrashStage::tidy(&out);
         page::write(&session.summary(), &out)?;
         if !self.args.no_reduce {
             session.reduce(&attempts);
@@ -291,10 +291,10 @@ struct RunningHunt<'a> {
     broken: usize,
     /// The number of clusters that run at once.
     width: usize,
-    /// The planned `crash` stage. `None` if there is none, or once it has started.
+    /// `None` if no further turn of the crash states may start.
     crash: Option<&'a crash::Planned>,
-    /// Whether the `crash` stage has started but has no result yet.
-    is_exploring: bool,
+    /// The result of a turn that had no verdict, if that prevents a pass.
+    failed_turn: Option<CrashStage>,
     /// Whether this invocation of `hunt` has already tried to choose its first job.
     has_started: bool,
     /// Whether [`Self::advise`] has already checked the failover time. The next field records the same for the budget.
@@ -314,7 +314,7 @@ impl<'a> RunningHunt<'a> {
             broken: 0,
             width: 1,
             crash: None,
-            is_exploring: false,
+            failed_turn: None,
             has_started: false,
             has_timed_failover: false,
             has_checked_budget: false,
@@ -350,17 +350,13 @@ impl<'a> RunningHunt<'a> {
         }
     }
 
-    /// Drops the `crash` stage if an earlier invocation has made it unnecessary, or if this machine cannot simulate disks.
+    /// Drops the crash states if this machine cannot simulate disks.
     fn plan_crash_stage(&mut self) {
-        self.crash = self.hunt.crash.as_ref().filter(|it| it.is_needed(self.out));
+        CrashStage::tidy(self.out);
+        self.crash = self.hunt.crash.as_ref();
         if let Some(why) = self.crash.and_then(|_| fuse_error()) {
-            nemesis::say!("  a power failure at each call: skipped ({why})");
+            nemesis::say!("  crash states: skipped ({why})");
             self.crash = None;
-        }
-        // A killed hunt may have left an incomplete stage behind, which would count as inconclusive. Discard it if the
-        // stage is optional. A single-node hunt keeps it, so that the hunt cannot pass until the stage has completed.
-        if self.crash.is_some_and(|it| !it.is_main) && !CrashStage::is_complete(self.out) {
-            CrashStage::discard(self.out);
         }
     }
 
@@ -402,7 +398,15 @@ impl<'a> RunningHunt<'a> {
     }
 
     fn summary(&self) -> Summary<'_> {
-        Summary::of(self.hunt, self.journal.entries(), self.out, self.end, self.width)
+        let crash = self.failed_turn.clone().or_else(|| CrashStage::read(self.out));
+        Summary::of(
+            self.hunt,
+            self.journal.entries(),
+            crash,
+            self.out,
+            self.end,
+            self.width,
+        )
     }
 
     /// Returns why the hunt should start no more runs, or `None` if it should continue.
@@ -481,7 +485,8 @@ impl<'a> RunningHunt<'a> {
 enum Pending {
     /// A run, and when it was chosen.
     Run(Box<(Experiment, Settings)>, Instant),
-    CrashStage,
+    /// A turn of the crash states, with the number of earlier ones.
+    CrashTurn(usize),
 }
 
 impl Strategy for RunningHunt<'_> {
@@ -507,14 +512,14 @@ impl Strategy for RunningHunt<'_> {
     fn review(&self, pending: &Pending, run: &Finished) -> Review {
         match pending {
             Pending::Run(it, _) => run.review(&it.1, false),
-            Pending::CrashStage => CrashStage::review(self.out, run),
+            Pending::CrashTurn(_) => CrashStage::review(run),
         }
     }
 
     fn record(&mut self, pending: Pending, ran: Ran) -> Result<()> {
         match pending {
             Pending::Run(it, _) => self.record_run(*it, ran),
-            Pending::CrashStage => self.record_crash_stage(&ran),
+            Pending::CrashTurn(earlier) => self.record_crash_turn(earlier, &ran),
         }
     }
 
@@ -531,9 +536,14 @@ impl RunningHunt<'_> {
         // entry if the deadline stops it while its cluster is starting.
         let is_over = std::mem::replace(&mut self.has_started, true) && left.is_zero();
         let search = Search::new(&hunt.space, &hunt.args, past, left);
+        if running.iter().all(|it| matches!(it, Pending::Run(..)))
+            && let Some(turn) = self.crash_turn(&search)?
+        {
+            return Ok(Some(turn));
+        }
         let running = Vec::from_iter(running.iter().filter_map(|it| match it {
             Pending::Run(run, since) => Some((&run.0, since.elapsed())),
-            Pending::CrashStage => None,
+            Pending::CrashTurn(_) => None,
         }));
         let (number, mut refusal) = (past.len() + running.len() + 1, None);
         if hunt.args.runs.is_some_and(|runs| number > runs as usize) {
@@ -555,30 +565,34 @@ impl RunningHunt<'_> {
         if next.is_none() && hunt.args.budget.is_none() {
             next = first_of(search.in_overtime(), search::OVERTIME, None);
         }
-        let startup = past
-            .iter()
-            .find(|it| !it.is_broken())
-            .map(|_| search.pace(1).startup);
-        let after_next = left.saturating_sub(next.as_ref().map_or(Duration::ZERO, |(job, _)| job.estimate));
-        let stage = self
-            .crash
-            .filter(|it| it.is_due(startup.is_some(), after_next, || search.has_tried_all()));
-        if let Some(stage) = stage
-            && let Some(job) = stage.job(self.out, left, self.width, startup)
-        {
-            stage
-                .begin(self.out, self.elapsed())
-                .context("cannot create the folder of the crash stage")?;
-            (self.crash, self.is_exploring) = (None, true);
-            let stop = self.deadline().map(Stop::Deadline);
-            return Ok(Some((Job { stop, ..job }, Pending::CrashStage)));
-        }
         if let Some((_, Pending::Run(run, _))) = &next {
             started::add(self.out, &run.0)?;
         }
         refusal
             .filter(|_| next.is_none() && number == 1)
             .map_or(Ok(next), Err)
+    }
+
+    /// The next turn of the crash states, if one is due. It needs the startup time that the first run measures.
+    fn crash_turn(&self, search: &Search<'_>) -> Result<Option<(Job, Pending)>> {
+        let is_measured = !self.journal.entries().iter().all(Entry::is_broken);
+        let now = Moment {
+            elapsed: self.elapsed(),
+            width: self.width,
+            startup: search.pace(self.hunt.space.sizes[0].nodes).startup,
+        };
+        let due = self
+            .crash
+            .filter(|it| is_measured && it.is_due(self.out, now.elapsed));
+        let Some((planned, job)) = due.and_then(|it| Some((it, it.job(self.out, now)?))) else {
+            return Ok(None);
+        };
+        (planned.begin(self.out, now.elapsed)).context("cannot create the folder of the crash states")?;
+        let (stop, earlier) = (
+            self.deadline().map(Stop::Deadline),
+            CrashStage::turn_count(self.out),
+        );
+        Ok(Some((Job { stop, ..job }, Pending::CrashTurn(earlier))))
     }
 
     /// The job for the hunt's run of this `number`, which may take the time that is `left`.
@@ -647,27 +661,24 @@ impl RunningHunt<'_> {
         Ok(())
     }
 
-    fn record_crash_stage(&mut self, ran: &Ran) -> Result<()> {
-        self.is_exploring = false;
-        let stage = CrashStage::read(self.out).filter(|_| CrashStage::is_complete(self.out));
+    fn record_crash_turn(&mut self, earlier: usize, ran: &Ran) -> Result<()> {
+        let stage = CrashStage::read(self.out).filter(|_| CrashStage::turn_count(self.out) > earlier);
         let is_late = self.deadline().is_some_and(|at| at <= Instant::now());
-        let outcome = match &stage {
-            Some(stage) => stage.line(),
-            None if is_late => "cut short by the budget".to_owned(),
-            None => format!(
-                "no result on one node; `workloads crash --nodes 1` shows why. It ended with: {}",
-                ran.last_words
-            ),
-        };
-        nemesis::say!("  a power failure at each call: {outcome}");
         match stage {
-            Some(stage) if stage.assessment.grade() == Grade::Fail => {
-                nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
+            Some(stage) => {
+                nemesis::say!("  crash states: {}", stage.line());
+                if stage.assessment.grade() == Grade::Fail {
+                    nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
+                }
             }
-            // The stage produced no result. Discard it, because a system that is meant to run as a cluster is not
-            // required to work on a single node.
-            None if self.hunt.crash.as_ref().is_some_and(|it| !it.is_main) => CrashStage::discard(self.out),
-            _ => {}
+            None if is_late => nemesis::say!("  crash states: cut short by the budget"),
+            None => {
+                let failed = CrashStage::failed(self.out, &ran.last_words);
+                nemesis::say!("  crash states: {}", failed.line());
+                // For a cluster, this is like one run without a verdict among many.
+                let is_required = self.crash.take().is_some_and(|it| !it.is_cluster);
+                self.failed_turn = is_required.then_some(failed);
+            }
         }
         page::write(&self.summary(), self.out)
     }

@@ -12,9 +12,10 @@ use super::load::Style;
 use super::schedule::List;
 use super::search::Item;
 use super::space::Space;
-use super::{avoid, described, vary, walks};
+use super::{avoid, described, triggered, vary, walks};
 use crate::analysis::count;
 use crate::config::hold::Hold;
+use crate::crash::Coverage;
 use crate::runner::{Untried, mark_as_tried};
 use crate::verdict::situation::Situation;
 
@@ -130,6 +131,16 @@ pub(super) fn lists(
         .chain(named)
         .chain(hold_points(past))
         .collect()
+}
+
+/// The cells of the row that counts the crash points of one situation. Most are alike, so the rest are no gap.
+pub(super) fn crash_points(coverage: &Coverage) -> [String; 3] {
+    let (checked, all) = (
+        count(coverage.points_checked as u64),
+        count(coverage.points as u64),
+    );
+    let name = format!("crash: {}", coverage.situation);
+    [name, format!("{checked} of {all}"), String::new()]
 }
 
 /// Returns the table row that counts the individual holds of file calls and connections. They need their own row,
@@ -271,12 +282,8 @@ pub(super) fn details(space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
     let faults = set.all().iter().chain(&set.stops).map(FaultSpec::label);
     let has_fired = |event: &str| any(&|it| it.executed.iter().any(|run| run.fired.contains(event)));
     let can_wait = |event: &str| {
-        set.all().iter().any(|fault| match fault.kind {
-            _ if !matches!(target(fault), Some(Target::One | Target::All)) => false,
-            FaultKind::PowerFailure { .. } => true,
-            FaultKind::Kill { .. } | FaultKind::Pause { .. } => !matches!(event, "fsync" | "rename"),
-            _ => false,
-        })
+        let is_response = |it: &FaultSpec| triggered::is_response(set, it);
+        event != "rename" && set.all().iter().any(is_response)
     };
     let events = set.events().iter().copied();
     let events = events

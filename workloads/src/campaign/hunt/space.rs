@@ -70,6 +70,8 @@ pub(super) struct Space {
     pub(super) sizes: Vec<FaultSet>,
     /// Whether each client is a process.
     pub(super) has_client_program: bool,
+    /// Whether `workloads crash` tries the kills and power failures at file calls, so that holds need not.
+    pub(super) has_crash_states: bool,
     /// What is not tested, and why.
     pub(super) skipped: Vec<(String, String)>,
 }
@@ -181,6 +183,7 @@ impl Space {
                 .chain(except.iter().map(|name| (name.clone(), "excluded".to_owned())))
                 .collect(),
             has_client_program: system.client.is_some(),
+            has_crash_states: false,
             pins,
             is_rate_typed,
             budget: args.budget(),

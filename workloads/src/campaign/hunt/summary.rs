@@ -136,7 +136,14 @@ pub(super) struct Summary<'a> {
 
 impl<'a> Summary<'a> {
     /// Summarises the hunt's runs so far. `width` is the number of clusters that run at once.
-    pub(super) fn of(hunt: &Hunt, past: &'a [Entry], out: &Path, end: End, width: usize) -> Self {
+    pub(super) fn of(
+        hunt: &Hunt,
+        past: &'a [Entry],
+        crash: Option<CrashStage>,
+        out: &Path,
+        end: End,
+        width: usize,
+    ) -> Self {
         let (system, args, space) = (hunt.name(), &hunt.args, &hunt.space);
         let (mut behaviours, mut coverage, mut faults) = (Behaviours::default(), Vec::new(), BTreeMap::new());
         for entry in past {
@@ -163,7 +170,6 @@ impl<'a> Summary<'a> {
         let findings: Vec<HuntFinding> = invalid
             .map(|(run, entry)| HuntFinding::of(run, entry, out))
             .collect();
-        let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
         let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
         let gaps = Gaps::of(hunt, past, &items, needed_s);
         let (grade, mut sentence) = verdict(past, crash.as_ref(), &gaps, end);
@@ -172,7 +178,7 @@ impl<'a> Summary<'a> {
             .iter()
             .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
-        let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
+        let folders = CrashStage::folders(out).chain(found);
         let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget().as_secs_f64())
         {
             _ if verdict == HuntVerdict::Invalid && !args.keep_going => "use --keep-going".to_owned(),
@@ -198,6 +204,12 @@ impl<'a> Summary<'a> {
             .iter()
             .chain(others.iter().filter(needs_change))
             .map(Row::cells)
+            .chain(
+                crash
+                    .iter()
+                    .flat_map(|it| &it.by_situation)
+                    .map(reach::crash_points),
+            )
             .collect();
         let mut untested = Vec::from_iter(lists.iter().filter_map(Row::shortfall));
         let reach = Vec::from_iter(lists.into_iter().chain(others));
@@ -329,7 +341,7 @@ impl<'a> Summary<'a> {
             .collect();
         lines.extend(self.table().next().map(|_| String::new()));
         for [name, reached, missed] in self.table() {
-            lines.push(format!("{name:18} {reached:>9}  {missed}").trim_end().to_owned());
+            lines.push(format!("{name:24} {reached:>13}  {missed}").trim_end().to_owned());
         }
         lines.push(format!("\n{}", self.sentence));
         for finding in &self.findings {
@@ -485,7 +497,7 @@ pub(super) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, e
             run + 1,
             past[run].trial.folder.clone().unwrap_or_default().display()
         ),
-        Conclusion::CrashStageInconclusive => format!("UNKNOWN: the crash stage is inconclusive: {of_stage}"),
+        Conclusion::CrashStageInconclusive => format!("UNKNOWN: the crash states are inconclusive: {of_stage}"),
         Conclusion::OnlyKnownBugs => {
             "UNKNOWN: every run met a known bug; leave out its fault or workload with --except".to_owned()
         }
@@ -522,7 +534,7 @@ pub(super) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, e
                 sentence += &format!(". Every run with {undecided} was inconclusive");
             }
             if !of_stage.is_empty() {
-                sentence += &format!(". The crash stage was left unfinished: {of_stage}");
+                sentence += &format!(". The crash states were left unfinished: {of_stage}");
             }
             sentence
         }

@@ -175,10 +175,8 @@ static TABLE: &[Row] = {
         Row { name: "exchanges",     plan: Steps(walks::exchanges), is_first: |_| true, turns: walks::exchange_turns, ..HOLD },
         Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, ..STORM },
         Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, is_first: |_| true, turns: |space, _, _| 1 + holds::action_count(space), ..CHECKED_SWEEP },
-        Row { name: "interruptions", plan: Steps(holds::interruptions), turns: |space, _, _| holds::action_count(space), ..SWEEP },
         Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
         Row { name: "calls",         plan: Steps(holds::calls), style: Saves, ..SWEEP },
-        Row { name: "startup",       plan: Steps(holds::startup), ..SWEEP },
         // Keep the main workload instead of `write-once`: a message that arrives twice harms only a key that is
         // overwritten.
         Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, prefers: HOLD.prefers, ..SWEEP },
@@ -187,8 +185,10 @@ static TABLE: &[Row] = {
         Row { name: "rare-functions", plan: Steps(holds::rare_functions), ..SWEEP },
         Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },
 
-        // Never scheduled. This row exists so that stored journals that name it can still be read.
+        // Never scheduled. These rows exist so that stored journals that name them can still be read.
         Row { name: "jitter",        list: None, ..SCENARIO },
+        Row { name: "interruptions", list: None, ..SCENARIO },
+        Row { name: "startup",       list: None, ..SCENARIO },
     ]
 };
 

@@ -89,7 +89,7 @@ fn first_tries_with(hunt: &Hunt, change: impl Fn(&mut Entry)) -> Vec<Entry> {
     let mut past = Vec::new();
     loop {
         let search = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX);
-        if search.has_tried_all() {
+        if search.items().iter().all(|it| it.slot().1 != schedule::Tries::None) {
             return past;
         }
         let mut entry = passed(search.candidates().next().expect("there is a run"));
@@ -151,7 +151,7 @@ fn turns(past: &[Entry], scenario: Scenario) -> Vec<Vec<FaultStep>> {
 }
 
 fn summary<'a>(hunt: &Hunt, past: &'a [Entry]) -> Summary<'a> {
-    Summary::of(hunt, past, Path::new("hunt"), End::Finished, 1)
+    Summary::of(hunt, past, None, Path::new("hunt"), End::Finished, 1)
 }
 
 fn untested(hunt: &Hunt, past: &[Entry]) -> String {
@@ -415,35 +415,84 @@ fn keep_going_continues_when_its_only_workload_fails_without_faults() {
     }
 }
 
+/// The arguments of the turn of crash states that `hunt` would start in `out`, given the seconds.
+fn crash_turn(hunt: &Hunt, out: &Path, elapsed: u64, width: usize, startup: u64) -> Option<String> {
+    let [elapsed, startup] = [elapsed, startup].map(Duration::from_secs);
+    let now = Moment {
+        elapsed,
+        width,
+        startup,
+    };
+    let planned = hunt.crash.as_ref().filter(|it| it.is_due(out, elapsed))?;
+    Some(planned.job(out, now)?.arguments.join(" "))
+}
+
+/// Stores a turn of `hunt` in `out` that began after 5 s, with `summary` as its `crash.json`.
+fn store_turn(hunt: &Hunt, out: &Path, summary: &serde_json::Value) {
+    let planned = hunt.crash.as_ref().expect("crash states");
+    planned.begin(out, Duration::from_secs(5)).expect("begun");
+    let folder = out.join(format!("crash/etcd-crash/{}", CrashStage::turn_count(out)));
+    fs::create_dir_all(&folder).expect("made");
+    fs::write(folder.join("crash.json"), summary.to_string()).expect("written");
+}
+
+fn cluster_turn(reasons: &[crate::verdict::Doubt]) -> serde_json::Value {
+    let election = serde_json::json!({"situation": "election", "points": 9, "points_checked": 4, "states": 7, "states_together": 1});
+    serde_json::json!({"verdict": "valid", "seconds": 70, "states_checked": 7, "by_situation": [election], "reasons": reasons})
+}
+
 #[test]
 #[ignore = "needs FUSE"]
-fn crash_stage_stops_at_its_first_finding_unless_the_hunt_keeps_going() {
-    for (flags, stops) in [("--system etcd", true), ("--system etcd --keep-going", false)] {
-        let stage = hunt(flags).expect(flags).crash.expect("a stage");
-        let job = stage.job(Path::new("out"), Duration::from_secs(300), 1, None);
-        let arguments = job.expect("a job").arguments;
-        assert_eq!(
-            arguments.contains(&"--stop-on-first".to_owned()),
-            stops,
-            "{flags}"
-        );
+fn crash_turn_fits_its_share_and_the_start_of_the_store() {
+    for (flags, elapsed, width, startup, expected) in [
+        ("etcd", 10, 3, 1, None),
+        ("etcd", 90, 3, 1, Some("--nodes=3 --stop-on-first --budget=120s")),
+        ("etcd --keep-going", 90, 1, 1, Some("--nodes=3 --budget=60s")),
+        (
+            "etcd --nodes 5 --except compact",
+            90,
+            1,
+            1,
+            Some("--nodes=5 --stop-on-first --except=compact --budget=60s"),
+        ),
+        ("etcd", 280, 3, 1, None),
+        ("etcd --budget 1m", 30, 3, 1, None),
+        ("etcd --except kill-all", 90, 3, 1, None),
+        (
+            "etcd --nodes 1",
+            5,
+            1,
+            2,
+            Some("--nodes=1 --stop-on-first --budget=60s --writes=30"),
+        ),
+        ("etcd --nodes 1 --budget 45s", 5, 1, 6, None),
+    ] {
+        let hunt = hunt(&format!("--system {flags}")).expect(flags);
+        let turn = crash_turn(&hunt, Path::new("out"), elapsed, width, startup);
+        let is_shown = |word: &&str| {
+            ["--nodes", "--stop", "--except", "--budget", "--writes"]
+                .iter()
+                .any(|it| word.starts_with(it))
+        };
+        let shown = turn.map(|it| Vec::from_iter(it.split(' ').filter(is_shown)).join(" "));
+        assert_eq!(shown.as_deref(), expected, "{flags}, {elapsed} s, {width}");
     }
 }
 
-/// Stores a crash stage of `hunt` in `out` that began after 5 s, with `summary` as its `crash.json`.
-fn store_stage(hunt: &Hunt, out: &Path, summary: &serde_json::Value) {
-    let stage = hunt.crash.as_ref().expect("a stage");
-    stage.begin(out, Duration::from_secs(5)).expect("begun");
-    fs::create_dir(out.join("crash/latest")).expect("made");
-    fs::write(out.join("crash/latest/crash.json"), summary.to_string()).expect("written");
-}
-
 #[test]
 #[ignore = "needs FUSE"]
-fn resumed_hunt_counts_the_time_of_its_crash_stage() {
+fn crash_turns_continue_each_other_until_the_share_is_used() {
     let out = tempfile::tempdir().expect("a folder");
-    let (out, hunt) = (out.path(), hunt("--system etcd").expect("valid"));
-    store_stage(&hunt, out, &serde_json::json!({"seconds": 70}));
+    let (out, hunt) = (out.path(), hunt("--system etcd --budget 10m").expect("valid"));
+    store_turn(&hunt, out, &cluster_turn(&[]));
+    assert_eq!(crash_turn(&hunt, out, 200, 1, 1), None);
+    let second = crash_turn(&hunt, out, 400, 1, 1).expect("a second turn");
+    assert!(second.ends_with("etcd-crash/0"), "{second}");
+    store_turn(&hunt, out, &cluster_turn(&[]));
+    assert_eq!(crash_turn(&hunt, out, 500, 1, 1), None);
+    let total = CrashStage::read(out).expect("results").by_situation.remove(0);
+    assert_eq!((total.points_checked, total.states), (8, 14));
+
     let edition = Edition::of(Vec::new(), &[]).expect("an edition");
     let journal = Journal::open(&out.join("trials.jsonl"), &edition).expect("opened");
     assert_eq!(
@@ -454,55 +503,23 @@ fn resumed_hunt_counts_the_time_of_its_crash_stage() {
 
 #[test]
 #[ignore = "needs FUSE"]
-fn crash_stage_that_ran_out_of_time_is_repeated_with_a_larger_budget() {
-    let with_budget = |budget| hunt(&format!("--system etcd --budget {budget}")).expect("valid");
-    let late = [crate::verdict::DoubtKind::OutOfTime.because("increase --budget")];
-    for (reasons, budget, is_needed) in [(&late[..], "2m", true), (&late, "1m", false), (&[], "2m", false)] {
-        let out = tempfile::tempdir().expect("a folder");
-        store_stage(
-            &with_budget("1m"),
-            out.path(),
-            &serde_json::json!({"reasons": reasons}),
-        );
-        let stage = with_budget(budget).crash.expect("a stage");
-        assert_eq!(stage.is_needed(out.path()), is_needed, "{reasons:?}, {budget}");
-    }
-}
-
-#[test]
-#[ignore = "needs FUSE"]
-fn cluster_gets_a_crash_stage_on_one_node_with_few_writes_if_it_starts_slowly() {
-    let limits = |flags: &str, left, width, startup: Option<u64>| {
-        let (left, startup) = (Duration::from_secs(left), startup.map(Duration::from_secs));
-        let stage = hunt(flags)
-            .expect(flags)
-            .crash
-            .filter(|it| it.is_due(startup.is_some(), left, || width > 1))?;
-        let job = stage.job(Path::new("out"), left, width, startup)?;
-        let is_limit = |word: &String| word.starts_with("--budget") || word.starts_with("--writes");
-        Some(Vec::from_iter(job.arguments.into_iter().filter(is_limit)).join(" "))
-    };
-    for (flags, left, width, startup, expected) in [
-        ("--system zookeeper:sync", 300, 3, None, None),
-        (
-            "--system zookeeper:sync",
-            260,
-            3,
-            Some(5),
-            Some("--budget=120s --writes=24"),
-        ),
-        ("--system etcd", 260, 3, Some(1), Some("--budget=120s")),
-        ("--system etcd", 260, 1, Some(1), None),
-        ("--system etcd", 150, 1, Some(1), Some("--budget=60s --writes=60")),
-        ("--system etcd", 10, 3, Some(1), None),
-        ("--system etcd --nodes 3", 260, 3, Some(1), None),
-        ("--system etcd --nodes 1", 300, 1, None, Some("--budget=60s")),
-        ("--system rabbitmq", 260, 3, Some(1), None),
+fn crash_turn_prevents_a_pass_only_if_something_failed() {
+    use crate::verdict::DoubtKind::{CutShort, OutOfTime, SituationMissed, Unconfirmed};
+    let hunt = hunt("--system etcd --budget 10m").expect("valid");
+    for (kind, may_pass) in [
+        (OutOfTime, true),
+        (SituationMissed, true),
+        (Unconfirmed, false),
+        (CutShort, false),
     ] {
+        let out = tempfile::tempdir().expect("a folder");
+        store_turn(&hunt, out.path(), &cluster_turn(&[kind.because("why")]));
+        let stage = CrashStage::read(out.path()).expect("results");
+        assert_eq!(stage.assessment.doubts().is_empty(), may_pass, "{kind:?}");
         assert_eq!(
-            limits(flags, left, width, startup).as_deref(),
-            expected,
-            "{flags}, {left} s, {width}"
+            crash_turn(&hunt, out.path(), 400, 1, 1).is_some(),
+            may_pass,
+            "{kind:?}"
         );
     }
 }
@@ -833,7 +850,7 @@ fn walked(flags: &str, scenario: Scenario, occurrences: u32) -> Vec<Vec<FaultSte
 
 #[test]
 #[ignore = "needs FUSE"]
-fn first_tries_overlap_each_action_with_a_snapshot_transfer_and_interrupt_each_action() {
+fn first_tries_overlap_each_action_with_a_snapshot_transfer() {
     let past = all_once("--system etcd --nodes 3 --workload mix");
     let sweeps = |name| {
         let turns = turns(&past, Scenario(name));
@@ -843,8 +860,6 @@ fn first_tries_overlap_each_action_with_a_snapshot_transfer_and_interrupt_each_a
     let first_events = Vec::from_iter(sweeps("catchup").into_iter().map(|it| it.meanwhile[0].clone()));
     assert_eq!(first_events[0], Meanwhile::Again);
     assert_eq!(first_events[1..3], actions().map(Meanwhile::Action));
-    let situations = Vec::from_iter(sweeps("interruptions").into_iter().map(|it| it.during));
-    assert_eq!(situations[..2], actions().map(During::Action));
 }
 
 #[test]

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use clap::{Args, FromArgMatches};
 use nemesis::Span;
 
 use super::ReplayArgs;
 use crate::campaign::{Executor, Job};
-use crate::crash::{Crash, CrashArgs, FindingResult, RESULTS, Summary, findings, is_same_bug};
+use crate::crash::{Crash, FindingResult, NO_SCENARIO, RESULTS, Summary, findings, is_same_bug};
 use crate::finding::{Finding, KnownBug, Signature, includes};
 use crate::judge::of_crash_state;
 use crate::record::origin;
@@ -97,6 +96,11 @@ impl CrashReplay {
             let seconds = needed.max(recorded.map_or(0.0, |it| it.0.as_secs_f64()));
             arguments.push(format!("--budget={}s", seconds.ceil()));
         }
+        // Without situations, a cluster had the load of a single store.
+        let has_scenario = arguments.iter().any(|it| it == "--scenario");
+        if recorded.is_some() && self.summary.by_situation.is_empty() && !has_scenario {
+            arguments.push(format!("--scenario={NO_SCENARIO}"));
+        }
         arguments.extend(commands.into_iter().flatten());
         arguments.extend(
             system
@@ -108,9 +112,7 @@ impl CrashReplay {
     }
 
     pub(super) fn fingerprint(&self, system: Option<&str>) -> Result<String> {
-        let command = CrashArgs::augment_args(clap::Command::new("crash"));
-        let matches = command.try_get_matches_from(self.arguments(system))?;
-        Crash::new(CrashArgs::from_arg_matches(&matches)?)?.fingerprint()
+        Crash::parse(&self.arguments(system))?.fingerprint()
     }
 
     /// The fingerprint of the programs that failed, what that is worth as a rate, and the situations that they reached.

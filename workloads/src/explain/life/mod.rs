@@ -7,7 +7,7 @@
 mod copies;
 mod events;
 mod habits;
-mod search;
+pub(crate) mod search;
 mod story;
 mod subject;
 #[cfg(test)]

@@ -12,7 +12,7 @@ const PREFIX: usize = 4;
 const FILTER_BITS: u32 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Encoding {
+pub(crate) enum Encoding {
     /// Decimal digits, as they are or in hex or base64.
     Text,
     /// The low four bytes of an integer.
@@ -22,7 +22,7 @@ pub(super) enum Encoding {
 
 impl Encoding {
     /// All encodings, starting with the one that is least likely to match by chance.
-    pub(super) const ALL: [Self; 3] = [Self::Text, Self::LittleEndian, Self::BigEndian];
+    pub(crate) const ALL: [Self; 3] = [Self::Text, Self::LittleEndian, Self::BigEndian];
 
     fn spellings(self, value: i64) -> Vec<Vec<u8>> {
         let text = value.to_string().into_bytes();
@@ -43,7 +43,7 @@ impl Encoding {
     }
 }
 
-pub(super) struct ValueMatcher {
+pub(crate) struct ValueMatcher {
     /// Indexed by hash: whether the first [`PREFIX`] bytes of some spelling have that hash. This cheap test rules out
     /// nearly all positions before `spellings` is consulted.
     filter: Vec<bool>,
@@ -52,7 +52,7 @@ pub(super) struct ValueMatcher {
 }
 
 impl ValueMatcher {
-    pub(super) fn new(values: impl IntoIterator<Item = i64>, encoding: Encoding) -> Self {
+    pub(crate) fn new(values: impl IntoIterator<Item = i64>, encoding: Encoding) -> Self {
         let mut search = Self {
             filter: vec![false; 1 << FILTER_BITS],
             spellings: HashMap::new(),
@@ -71,7 +71,7 @@ impl ValueMatcher {
     }
 
     /// Each value in `bytes`, and where it is.
-    pub(super) fn find(&self, bytes: &[u8]) -> Vec<(i64, Range<usize>)> {
+    pub(crate) fn find(&self, bytes: &[u8]) -> Vec<(i64, Range<usize>)> {
         let (mut found, mut prefix, mut end) = (Vec::new(), 0_u32, 0);
         for byte in bytes {
             (prefix, end) = (prefix << 8 | u32::from(*byte), end + 1);

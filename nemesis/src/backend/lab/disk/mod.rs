@@ -96,6 +96,8 @@ struct State {
     model: Model,
     /// If calls are recorded: the trace so far, and the byte limit with which to start a new one.
     trace: Option<(Trace, u64)>,
+    /// The trace up to the first wipe, which ends the recording.
+    trace_before_wipe: Option<Trace>,
     log: Option<CallLog>,
     watcher: Option<Watcher>,
     hook: Option<Hook>,
@@ -243,6 +245,7 @@ impl Shared {
         model.atomic_write = spec.atomic_write;
         let state = State {
             trace: (spec.record_limit).map(|limit| (Trace::new(model.clone(), limit), limit)),
+            trace_before_wipe: None,
             log: spec.errors.as_ref().map(|_| CallLog::new(model.live())),
             watcher: None,
             errors: spec.errors.clone(),
@@ -384,7 +387,8 @@ impl Disk {
     /// Ends the recording, and returns it.
     pub(crate) fn take_trace(&self) -> Option<Trace> {
         let mut state = self.shared.state.lock();
-        let (mut trace, ..) = state.trace.take()?;
+        let running = state.trace.take().map(|(trace, _)| trace);
+        let mut trace = state.trace_before_wipe.take().or(running)?;
         trace.unmodelled.clone_from(&state.unmodelled);
         trace.unseen = state.unseen.clone();
         Some(trace)
@@ -656,6 +660,9 @@ impl Disk {
     /// Removes all files. Bypasses the kernel, like [`Disk::trial`].
     pub(crate) fn wipe(&self) {
         let mut state = self.shared.state.lock();
+        if let Some((trace, _)) = state.trace.take() {
+            state.trace_before_wipe = Some(trace);
+        }
         let image = state.model.live().emptied();
         state.restart(image, "a wipe of the disk");
     }

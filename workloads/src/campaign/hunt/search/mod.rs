@@ -15,7 +15,7 @@ use super::args::HuntArgs;
 use super::experiment::{Entry, Experiment, Random, Scenario};
 use super::load::{self, Style};
 use super::pace::Pace;
-use super::schedule::{self, List, Tries};
+use super::schedule::{self, List};
 use super::space::Space;
 pub(super) use lists::Item;
 
@@ -109,11 +109,6 @@ impl<'a> Search<'a> {
         let needed = shared.max(costs.max().unwrap_or_default());
         let is_hopeless = self.args.budget.is_some() && shared > self.left.mul_f64(RESERVE);
         needed.mul_f64(RESERVE) >= self.left && !is_hopeless
-    }
-
-    /// Whether no entry is still waiting for its first run.
-    pub(super) fn has_tried_all(&self) -> bool {
-        self.items().iter().all(|it| it.tries != Tries::None)
     }
 
     /// The time that the runs of a list have taken.

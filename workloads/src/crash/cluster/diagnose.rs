@@ -1,0 +1,269 @@
+//! Confirms a failure on the whole cluster, and finds the calls between which a crash causes it.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use anyhow::Result;
+
+use super::explore::{ClusterExplorer, Failure};
+use super::name;
+use super::restart::{Patience, Restarter};
+use crate::crash::cause::{Cause, Trigger, describe};
+use crate::crash::explore::{LEAST_OVERTIME, LOG_LINES};
+use crate::crash::findings::FailureGroup;
+use crate::crash::timeline::Loss;
+use crate::crash::workload::{Symptom, Violation};
+
+/// Once the whole cluster has recovered this often where one node alone failed, that failure is not tried again.
+const REFUTATIONS: usize = 3;
+/// The ends of a harmful window are sought among this many of the node's calls on each side.
+const REACH: usize = 64;
+
+fn failure(violation: &Violation) -> Failure {
+    (violation.symptom, violation.check_key())
+}
+
+impl ClusterExplorer<'_> {
+    /// Makes a finding of a state that has failed a brief test, if it also fails a full one while no other test runs.
+    pub(super) fn examine(
+        &self,
+        restarter: &mut Restarter<'_>,
+        (point, losses): (usize, Vec<Loss>),
+        suspicion: &Violation,
+        screens: bool,
+    ) -> Result<()> {
+        if self.is_settled(suspicion) {
+            return Ok(());
+        }
+        let _alone = self.plan.turn.write();
+        if self.is_settled(suspicion) {
+            return Ok(());
+        }
+        let needed = restarter.config.least_recovery_limit() * u32::from(suspicion.is_timeout());
+        if self
+            .plan
+            .limit
+            .is_some_and(|limit| Instant::now() + needed > limit)
+            || !self.has_time()
+        {
+            // A timeout among many clusters is more often a busy machine than a bug.
+            let is_slow = suspicion.is_timeout() && self.test(restarter, (point, &losses), false)?.is_none();
+            self.progress.lock().explored.has_unreduced |= !is_slow;
+            return Ok(());
+        }
+        let Some(mut group) = self.confirm(restarter, point, &losses)? else {
+            let mut progress = self.progress.lock();
+            match screens {
+                true => *progress.refuted.entry(failure(suspicion)).or_default() += 1,
+                false => progress.explored.unconfirmed.push(suspicion.clone()),
+            }
+            return Ok(());
+        };
+        let symptom = group.violation.symptom;
+        let screens = screens && symptom == suspicion.symptom;
+        let fails = |restarter: &mut Restarter<'_>, point, losses: &[Loss]| {
+            let violation = self
+                .has_time()
+                .then(|| self.test(restarter, (point, losses), screens));
+            anyhow::Ok(
+                violation
+                    .transpose()?
+                    .flatten()
+                    .is_some_and(|it| it.symptom == symptom),
+            )
+        };
+        let smaller = minimised(&losses, |losses| fails(restarter, point, losses))?;
+        if smaller != losses
+            && let Some(smaller) = self.confirm(restarter, point, &smaller)?
+        {
+            group = smaller;
+        }
+        let cause = self.cause(&group, |point, losses| fails(restarter, point, losses))?;
+        self.add(group, cause, suspicion);
+        Ok(())
+    }
+
+    /// Whether this failure needs no further tests. One that belongs to a new finding is counted there.
+    fn is_settled(&self, violation: &Violation) -> bool {
+        let (progress, failure) = (&mut *self.progress.lock(), failure(violation));
+        if let Some(place) = progress.confirmed.get(&failure) {
+            progress.explored.findings[*place].states += 1;
+            return true;
+        }
+        progress
+            .refuted
+            .get(&failure)
+            .is_some_and(|count| *count >= REFUTATIONS)
+    }
+
+    fn has_time(&self) -> bool {
+        let overtime = self.plan.deadline + (self.plan.deadline - self.plan.started).max(LEAST_OVERTIME);
+        Instant::now() < self.plan.limit.map_or(overtime, |it| it.min(overtime))
+            && !self.plan.interrupted.load(Relaxed)
+    }
+
+    /// Checks a state in full. Returns its failure, whose cause is not reduced yet.
+    fn confirm(
+        &self,
+        restarter: &mut Restarter<'_>,
+        point: usize,
+        losses: &[Loss],
+    ) -> Result<Option<FailureGroup>> {
+        let (state, timeline) = (self.state(point, losses), self.plan.timeline);
+        let violation = restarter.check(&state, Patience::Full)?;
+        Ok(violation
+            .filter(|it| !self.is_excused(it, losses))
+            .map(|violation| {
+                let cause = Cause::unreduced(timeline, &timeline.at(point), losses.to_vec());
+                let (log, after) = (restarter.log(LOG_LINES), self.plan.started.elapsed());
+                FailureGroup {
+                    scene: Some(state.scene),
+                    ..FailureGroup::new(cause, violation, state.data, log, after)
+                }
+            }))
+    }
+
+    /// Finds the window of the node's calls in which the losses of `group` do harm.
+    fn cause(
+        &self,
+        group: &FailureGroup,
+        mut fails: impl FnMut(usize, &[Loss]) -> Result<bool>,
+    ) -> Result<Cause> {
+        let (timeline, point, losses) = (self.plan.timeline, group.cause.point, &group.cause.state);
+        let (node, disks) = (timeline.calls[point - 1].0, timeline.at(point));
+        let lost = losses
+            .iter()
+            .map(|it| timeline.first_lost_call(&disks, *it))
+            .max();
+        let first = lost
+            .unwrap_or(0)
+            .max(timeline.point_of(self.record.episodes[0].began) + 1);
+        let is_own = |number: &usize| {
+            let (other, call) = &timeline.calls[number - 1];
+            *other == node && self.record.episode_at(call.at).absent != Some(node)
+        };
+        let before = Vec::from_iter((first..point).rev().filter(is_own).take(REACH));
+        let after = Vec::from_iter(
+            (point + 1..timeline.point_of(self.record.end))
+                .filter(is_own)
+                .take(REACH),
+        );
+        let trigger = if losses.iter().any(|it| it.is_torn()) {
+            None
+        } else if lost.is_some() && group.violation.symptom == Symptom::LostWrite {
+            Some(Trigger::Acknowledgement(point))
+        } else {
+            let failing = failing_prefix(&before, |point| fails(point, losses))?;
+            Some(Trigger::Call(before[..failing].last().copied().unwrap_or(point)))
+        };
+        let mut cause = Cause::new(timeline, &disks, losses.clone(), trigger);
+        cause.point = point;
+        if losses.is_empty() {
+            cause.durable_at = after
+                .get(failing_prefix(&after, |point| fails(point, losses))?)
+                .copied();
+            let call = |number: usize| format!("call {number} ({})", describe(timeline.call(number)));
+            let window = match cause.durable_at {
+                Some(end) => format!("between {} and {}", call(cause.harmful_from), call(end)),
+                None => format!("after {}", call(cause.harmful_from)),
+            };
+            cause.sentence = format!("recovery must cope with a crash of {} {window}", name(node));
+        }
+        Ok(if self.has_time() {
+            cause
+        } else {
+            group.cause.clone()
+        })
+    }
+
+    /// Why a confirmed failure may not be one that the store has promised to survive.
+    fn doubt(&self, group: &FailureGroup) -> Option<&'static str> {
+        let (cause, profile) = (&group.cause, self.plan.profile);
+        let has_maps = self.plan.timeline.calls.iter().any(|(_, call)| call.is_mapped);
+        let mut unpromised = profile.except.iter().chain(&profile.no_recovery);
+        if has_maps && cause.state.is_empty() && unpromised.any(|it| it == "power-failure") {
+            Some("the state may lack changes to a memory map, which a kill does not lose")
+        } else if self.record.has_other_files && cause.state.is_empty() && cause.durable_at.is_none() {
+            Some("the state lacks the changes to files outside {data}; keep them there")
+        } else if group.violation.is_timeout() && group.scene.as_ref()?.absent.is_some() {
+            Some("the node whose membership changes was left down")
+        } else {
+            None
+        }
+    }
+
+    fn add(&self, confirmed: FailureGroup, mut cause: Cause, suspicion: &Violation) {
+        let situation = confirmed.scene.as_ref().map_or("", |it| &it.situation);
+        cause.sentence = format!("in the situation `{situation}`, {}", cause.sentence);
+        let (violation, after) = (confirmed.violation, self.plan.started.elapsed());
+        let mut group = FailureGroup::new(cause, violation.clone(), confirmed.images, confirmed.log, after);
+        (group.scene, group.states) = (confirmed.scene, 1);
+        group.note(&violation, &self.plan.profile.known_bugs);
+        let progress = &mut *self.progress.lock();
+        let explored = &mut progress.explored;
+        if let Some(why) = self.doubt(&group) {
+            let (text, point) = (violation.text, group.cause.point);
+            explored.doubt = Some(format!(
+                "after a crash at call {point}, {text}. This is no finding, because {why}"
+            ));
+            progress.refuted.insert(failure(suspicion), REFUTATIONS);
+        } else if let Some(same) = explored
+            .findings
+            .iter_mut()
+            .find(|it| it.signature == group.signature)
+        {
+            same.states += 1;
+        } else {
+            nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), group.cause.sentence);
+            // Each state of a known bug is diagnosed, since another bug may fail in the same way.
+            let failures = [&violation, suspicion].map(|it| (failure(it), explored.findings.len()));
+            progress
+                .confirmed
+                .extend(failures.into_iter().filter(|_| group.known.is_empty()));
+            explored.findings.push(group);
+        }
+    }
+}
+
+/// Removes the losses that the failure does not need.
+fn minimised(losses: &[Loss], mut fails: impl FnMut(&[Loss]) -> Result<bool>) -> Result<Vec<Loss>> {
+    if losses.is_empty() || fails(&[])? {
+        return Ok(Vec::new());
+    }
+    let mut kept = losses.to_vec();
+    for loss in losses {
+        let others = Vec::from_iter(kept.iter().copied().filter(|it| it != loss));
+        if !others.is_empty() && fails(&others)? {
+            kept = others;
+        }
+    }
+    Ok(kept)
+}
+
+/// How many of `points`, from the first, fail. The steps start small, so that they do not jump into another window.
+fn failing_prefix(points: &[usize], mut fails: impl FnMut(usize) -> Result<bool>) -> Result<usize> {
+    let (mut failing, mut passing, mut step) = (0, points.len(), 1);
+    while failing < passing {
+        let next = (failing + step - 1).min(failing.midpoint(passing));
+        if fails(points[next])? {
+            (failing, step) = (next + 1, (step * 2).min(failing + 1));
+        } else {
+            passing = next;
+        }
+    }
+    Ok(failing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn window_ends_at_its_first_passing_point_although_another_follows() {
+        let points = Vec::from_iter(0..REACH);
+        for length in 0..=REACH {
+            let fails = |point: usize| Ok(point < length || point > 2 * length + 1);
+            assert_eq!(failing_prefix(&points, fails).expect("no error"), length);
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! Checks a restarted cluster against its history up to the crash.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use checker::history::{Event, EventKind, History, Nanos, ProcessId, Value};
+use checker::program::Program;
+use checker::{CheckOptions, Verdict};
+use tokio::runtime::Runtime;
+
+use super::name;
+use crate::analysis::consistency::Consistency;
+use crate::client::Client;
+use crate::cluster::{Member, divergences, states_of};
+use crate::config::Settings;
+use crate::crash::workload::{Symptom, Violation};
+use crate::generator::Invocation;
+use crate::record::notation::IS_FINAL;
+use crate::system::{Clients, Durability, Outcome};
+use crate::workload::{WRITE_ONCE, invocation_of};
+
+/// This many of the latest acknowledged writes are read, and as many of the older ones.
+const SAMPLE: usize = 20;
+/// The keys that are written before the late nodes start, and after.
+const PROBES: [&str; 2] = ["probe1", "probe2"];
+/// How long a linearizable store may lack a write, although it has a later one. Another of its shards may have that.
+const GRACE: Duration = Duration::from_secs(1);
+/// How long the replicas get to reach the same index.
+const LEVELLING: Duration = Duration::from_millis(300);
+/// The final reads get process ids and indexes from here on, and times from as many milliseconds.
+const FINAL: u64 = 1 << 30;
+
+pub(super) struct Oracle<'a> {
+    config: &'a Settings,
+    runtime: Runtime,
+    /// The program of a user's workload, once it has been needed.
+    program: Option<Program>,
+    history: Vec<u8>,
+    /// The reads that observe the state. With the built-in load, each has the value that it must return.
+    reads: Vec<(Invocation, Value)>,
+    /// Whether the last of the [`PROBES`] has been acknowledged.
+    has_written: bool,
+}
+
+/// Whether the clients' data can be checked. If not, a cluster only has to become ready.
+pub(super) fn checks_data(config: &Settings) -> bool {
+    config.system.defaults.durability == Durability::Acknowledged
+        && (config.own.is_some() || config.workload.built_in() == Some(&WRITE_ONCE))
+}
+
+fn unavailable(why: &str) -> Violation {
+    Violation::new(
+        Symptom::DoesNotOpen,
+        format!("the cluster does not serve in time: {why}"),
+    )
+}
+
+impl<'a> Oracle<'a> {
+    pub(super) fn new(config: &'a Settings) -> Result<Self> {
+        Ok(Self {
+            config,
+            runtime: tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?,
+            program: None,
+            history: Vec::new(),
+            reads: Vec::new(),
+            has_written: false,
+        })
+    }
+
+    /// How long wrong data must last to be a failure. Where replicas or background work may lag, that is `limit`.
+    pub(super) fn grace(&self, limit: Duration) -> Duration {
+        let consistency = Consistency::named(self.config.consistency.as_deref());
+        let is_immediate =
+            self.config.own.is_none() && consistency.is_ok_and(|it| it == Consistency::Linearizable);
+        if is_immediate { GRACE } else { limit }
+    }
+
+    /// Prepares for a cluster that has crashed after `lines`.
+    pub(super) fn expect(&mut self, lines: &[u8]) -> Result<()> {
+        (self.history, self.has_written) = (lines.to_vec(), false);
+        if !checks_data(self.config) {
+            return Ok(());
+        }
+        let history = History::read(lines, None, &Default::default())?;
+        let key = |key: Option<Value>| Some(key?.as_str()?.to_owned());
+        if let Some(own) = &self.config.own {
+            let keys = BTreeSet::from_iter(history.operations().filter_map(|it| key(it.key())));
+            let program = self.program.take().map_or_else(|| own.command.start(), Ok)?;
+            let reads = self
+                .program
+                .insert(program)
+                .final_operations(&Vec::from_iter(keys))?;
+            self.reads = reads
+                .into_iter()
+                .map(|it| (invocation_of(it), Value::Nil))
+                .collect();
+            return Ok(());
+        }
+        let writes = history
+            .operations()
+            .filter(|it| it.f() == "set" && it.outcome() == checker::history::Outcome::Ok);
+        let writes = Vec::from_iter(writes);
+        let (older, latest) = writes.split_at(writes.len().saturating_sub(SAMPLE));
+        let sample = older
+            .iter()
+            .step_by(older.len().div_ceil(SAMPLE).max(1))
+            .chain(latest);
+        let sample = sample.filter_map(|it| Some((key(it.key())?, it.input())));
+        let sample = [(PROBES[1].to_owned(), Value::Int(1))].into_iter().chain(sample);
+        self.reads = sample
+            .map(|(key, value)| (Invocation::new("get", key, Value::Nil), value))
+            .collect();
+        Ok(())
+    }
+
+    /// Whether `members` serve. The built-in load sends a write, so that they settle on one log.
+    pub(super) fn serves(&self, client: &Client, members: &[Member]) -> bool {
+        match (&self.config.own, self.reads.first()) {
+            (Some(_), Some((read, _))) => self.send_to_any(client, members, read).is_ok(),
+            _ => self.send_to_any(client, members, &probe(0)).is_ok(),
+        }
+    }
+
+    /// Checks once that `members` are ready, have all acknowledged writes, and agree.
+    pub(super) fn objection(&mut self, client: &Client, members: &[Member]) -> Result<Option<Violation>> {
+        let system = &self.config.system;
+        for member in members {
+            if let Err(error) = self.runtime.block_on(client.is_ready(system, member.client)) {
+                let error = error.unwrap_or("nothing is listening".to_owned());
+                return Ok(Some(unavailable(&format!(
+                    "node {} is not ready: {error}",
+                    member.id
+                ))));
+            }
+        }
+        let violation = match &self.config.own {
+            _ if !checks_data(self.config) => None,
+            Some(_) => self.check_rules(client, members)?,
+            None => self.check_keys(client, members).err(),
+        };
+        Ok(violation.or_else(|| {
+            let states = self
+                .runtime
+                .block_on(states_of(members, system, client, LEVELLING));
+            let (index, replicas) = divergences(&states).pop()?;
+            let replicas = Vec::from_iter(replicas.iter().map(|(node, state)| format!("{node} has {state}")));
+            let text = format!("the replicas differ at index {index}: {}", replicas.join(", "));
+            Some(Violation::new(Symptom::WrongData, text))
+        }))
+    }
+
+    /// Reads each key through every node that serves it. A node counts only once it has a write from after the crash.
+    fn check_keys(&mut self, client: &Client, members: &[Member]) -> Result<(), Violation> {
+        if !self.has_written {
+            self.send_to_any(client, members, &probe(1))
+                .map_err(|why| unavailable(&why))?;
+            self.has_written = true;
+        }
+        for (read, expected) in &self.reads {
+            let (mut is_served, mut last_error) = (false, String::new());
+            for member in self.served(members) {
+                let (began, node) = (Instant::now(), &member.id);
+                match self.send(client, member, read) {
+                    Ok(found) if found == *expected => is_served = true,
+                    Ok(_) if read.key == PROBES[1] => {
+                        return Err(unavailable(&format!("node {node} does not catch up")));
+                    }
+                    Ok(found) => return Err(wrong_value(&read.key, (&found, expected), member)),
+                    Err(error) if began.elapsed() >= self.config.timeout => return Err(unavailable(&error)),
+                    Err(error) => last_error = error,
+                }
+            }
+            if !is_served {
+                return Err(unavailable(&last_error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the final operations of a user's workload, and has its program check them.
+    fn check_rules(&mut self, client: &Client, members: &[Member]) -> Result<Option<Violation>> {
+        let mut lines = self.history.clone();
+        for (number, (read, _)) in (0..).zip(&self.reads) {
+            let found = match self.send_to_any(client, members, read) {
+                Ok(found) => found,
+                Err(why) => return Ok(Some(unavailable(&why))),
+            };
+            for (half, kind, value) in [
+                (0, EventKind::Invoke, read.value.clone()),
+                (1, EventKind::Ok, found),
+            ] {
+                let (index, process) = (FINAL + 2 * number + half, ProcessId(FINAL + number));
+                let mut event = Event::new(index, Nanos(index * 1_000_000), process, kind, read.f, value);
+                event.key = (!read.key.is_empty()).then(|| Value::from(read.key.as_str()));
+                event.other.insert(IS_FINAL.to_owned(), true.into());
+                serde_json::to_writer(&mut lines, &event)?;
+                lines.push(b'\n');
+            }
+        }
+        let Some(program) = &mut self.program else {
+            return Ok(None);
+        };
+        let Some(objection) = objection_of(program, &lines)? else {
+            return Ok(None);
+        };
+        if let Some(earlier) = objection_of(program, &self.history)? {
+            bail!(
+                "the store broke a rule of the workload before any crash state was checked; test it with `workloads run` first: {earlier}"
+            );
+        }
+        let text = format!("the store breaks a rule of the workload: {objection}");
+        Ok(Some(Violation::new(Symptom::WrongData, text)))
+    }
+
+    /// The members that clients use.
+    fn served<'m>(&self, members: &'m [Member]) -> impl Iterator<Item = &'m Member> + use<'m> {
+        let uses_all = self.config.system.clients == Clients::All;
+        members.iter().filter(move |it| uses_all || it.id == name(0))
+    }
+
+    fn send_to_any(
+        &self,
+        client: &Client,
+        members: &[Member],
+        operation: &Invocation,
+    ) -> Result<Value, String> {
+        let first = Err("no node serves clients".to_owned());
+        (self.served(members)).fold(first, |result, member| {
+            result.or_else(|_| self.send(client, member, operation))
+        })
+    }
+
+    fn send(&self, client: &Client, member: &Member, operation: &Invocation) -> Result<Value, String> {
+        let error = match self
+            .runtime
+            .block_on(client.invoke(&self.config.system, member.client, operation))
+        {
+            Outcome::Ok { value, .. } => return Ok(value.unwrap_or_default()),
+            Outcome::Fail { error } | Outcome::Info { error } => error,
+            Outcome::Mismatch { .. } => "mismatch".to_owned(),
+        };
+        Err(format!("`{}` failed at node {}: {error}", operation.f, member.id))
+    }
+}
+
+fn probe(number: usize) -> Invocation {
+    Invocation::new("set", PROBES[number], Value::Int(1))
+}
+
+fn wrong_value(key: &str, (found, expected): (&Value, &Value), member: &Member) -> Violation {
+    let (symptom, what) = match found {
+        Value::Nil => (Symptom::LostWrite, "is missing".to_owned()),
+        found => (Symptom::WrongData, format!("has the value {}", found.to_json())),
+    };
+    let (expected, node) = (expected.to_json(), &member.id);
+    Violation::new(
+        symptom,
+        format!("{key} {what} at node {node}, although the write of {expected} was acknowledged"),
+    )
+}
+
+fn objection_of(program: &mut Program, lines: &[u8]) -> Result<Option<String>> {
+    match program
+        .check(
+            &History::read(lines, None, &Default::default())?,
+            &CheckOptions::default(),
+        )?
+        .verdict
+    {
+        Verdict::Illegal(found) => Ok(Some(found.sentence)),
+        Verdict::Unknown(limit) => bail!("the workload program reached no verdict: {limit}"),
+        Verdict::Linearizable(_) => Ok(None),
+    }
+}

@@ -1,0 +1,266 @@
+//! Chooses the crash points of a cluster, and the order in which they are checked: the rarest first.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::path::Path;
+
+use anyhow::Result;
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+
+use super::record::ClusterRecord;
+use crate::crash::names::pattern;
+use crate::crash::points::Points;
+use crate::crash::timeline::Timeline;
+use crate::record::folder::write_whole;
+
+/// The file that counts the checked points of each kind, so that a later exploration can go on from there.
+const KINDS: &str = "kinds.json";
+/// A call's kind depends on this many of its node's earlier calls. Repetitions do not count.
+const WINDOW: usize = 12;
+/// A node lags if another has made this many calls since its own last one.
+const LAGGING: usize = 40;
+
+/// Which states of a point are meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Losses {
+    /// The state that a kill leaves.
+    Nothing,
+    /// The likeliest states that a power failure leaves.
+    Likeliest,
+    /// Those in which one file is lost or torn.
+    Single,
+}
+
+/// A place in [`Order::sites`], and the states to check there.
+pub(super) type Task = (usize, Losses);
+
+/// The moment after one call.
+pub(super) struct Site {
+    pub(super) point: usize,
+    pub(super) situation: String,
+    /// The call's verb and file pattern.
+    shape: String,
+    /// Its shape, the next call's, and its distance from the rarest of the calls before it.
+    context: String,
+    /// Its shape, and the rename or deletion before it.
+    step: String,
+    /// How often that rarest call was made.
+    rarity: usize,
+    changes_names: bool,
+    /// Whether some node lags, so that fewer nodes have the latest writes.
+    is_degraded: bool,
+}
+
+impl Site {
+    /// A pass requires one point of each such kind.
+    pub(super) fn kind(&self) -> String {
+        format!("{} in the situation `{}`", self.shape, self.situation)
+    }
+
+    /// Its kind for a check of one node or of the whole cluster: in any situation, and in its own.
+    fn kinds(&self, is_alone: bool) -> [String; 2] {
+        let kind = if is_alone { &self.context } else { &self.step };
+        [kind.clone(), format!("{kind} in {}", self.situation)]
+    }
+}
+
+#[derive(Default, Clone, serde::Serialize, serde::Deserialize)]
+struct Counts(BTreeMap<String, usize>);
+
+impl Counts {
+    /// Counts `kind`, and returns how often it was counted before.
+    fn add(&mut self, kind: String) -> usize {
+        let count = self.0.entry(kind).or_default();
+        *count += 1;
+        *count - 1
+    }
+
+    /// Counts a site. Returns 0 for the first of its kind, 1 for the first in another situation, and so on.
+    fn rank(&mut self, site: &Site, is_alone: bool) -> usize {
+        let [anywhere, here] = site.kinds(is_alone).map(|kind| self.add(kind));
+        anywhere.min(1) + here
+    }
+}
+
+pub(super) struct Order {
+    pub(super) sites: Vec<Site>,
+    pub(super) points: Points,
+    /// The tasks for one node, and those for the whole cluster.
+    pub(super) alone: Vec<Task>,
+    pub(super) together: Vec<Task>,
+    /// What earlier explorations have checked.
+    earlier: Counts,
+}
+
+impl Order {
+    /// `after` is the folder of an earlier exploration, whose kinds come last.
+    pub(super) fn new(
+        timeline: &Timeline<'_>,
+        record: &ClusterRecord,
+        seed: u64,
+        after: Option<&Path>,
+    ) -> Self {
+        let earlier = after.and_then(|it| serde_json::from_slice(&std::fs::read(it.join(KINDS)).ok()?).ok());
+        Self::of(sites(timeline, record), seed, earlier.unwrap_or_default())
+    }
+
+    fn of(mut sites: Vec<Site>, seed: u64, earlier: Counts) -> Self {
+        sites.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
+        sites.sort_by_key(|it| !it.is_degraded);
+        let (mut counts, mut frequencies, mut points) =
+            (earlier.clone(), Counts::default(), Points::default());
+        for site in &sites {
+            frequencies.add(site.context.clone());
+        }
+        let (mut alone, mut together) = (Vec::new(), Vec::new());
+        for (place, site) in sites.iter().enumerate() {
+            let is_required = counts.add(site.kind()) == 0;
+            points.order.push(site.point);
+            points.representatives.extend(is_required.then_some(site.point));
+            let rarity = (frequencies.0[&site.context].ilog2(), site.rarity);
+            let rank = 2 * counts.rank(site, true) * usize::from(!is_required);
+            for (delay, losses) in [(0, Losses::Nothing), (1, Losses::Likeliest), (4, Losses::Single)] {
+                alone.push(((rank + delay, rarity), (place, losses)));
+            }
+            let rank = (counts.rank(site, false), !site.changes_names, site.rarity);
+            together.extend([Losses::Nothing, Losses::Likeliest].map(|losses| (rank, (place, losses))));
+        }
+        alone.sort_by_key(|(rank, _)| *rank);
+        together.sort_by_key(|(rank, _)| *rank);
+        // A pass requires a check of the whole cluster in each situation.
+        let mut situations = BTreeSet::new();
+        together.sort_by_cached_key(|(_, (place, _))| !situations.insert(&sites[*place].situation));
+        Self {
+            alone: alone.into_iter().map(|(_, task)| task).collect(),
+            together: together.into_iter().map(|(_, task)| task).collect(),
+            sites,
+            points,
+            earlier,
+        }
+    }
+
+    /// Saves the counts of the kinds. `checked` has places in `sites`, each with whether one node was started alone.
+    pub(super) fn save(&self, dir: &Path, checked: &[(usize, bool)]) -> Result<()> {
+        write_whole(
+            &dir.join(KINDS),
+            &serde_json::to_vec(&self.counts_after(checked))?,
+        )
+    }
+
+    fn counts_after(&self, checked: &[(usize, bool)]) -> Counts {
+        let mut counts = self.earlier.clone();
+        for (place, is_alone) in checked {
+            counts.add(self.sites[*place].kind());
+            counts.rank(&self.sites[*place], *is_alone);
+        }
+        counts
+    }
+}
+
+/// The moment after each call that a node makes during the episodes.
+fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
+    let (mut patterns, mut counts) = (HashMap::new(), Counts::default());
+    let mut streams = vec![Vec::new(); timeline.nodes()];
+    for point in timeline.point_of(record.episodes[0].began) + 1..timeline.point_of(record.end) {
+        let (node, call) = &timeline.calls[point - 1];
+        if !["journal commit", "write-back"].contains(&call.verb) && !call.is_split {
+            let path = patterns.entry(&call.path).or_insert_with(|| pattern(&call.path));
+            let shape = format!("{} `{path}`", call.verb);
+            counts.add(shape.clone());
+            streams[*node].push((point, shape));
+        }
+    }
+    let changes_names = |shape: &str| {
+        ["rename", "exchange", "unlink"]
+            .iter()
+            .any(|it| shape.starts_with(it))
+    };
+    let mut sites = Vec::new();
+    for (node, stream) in streams.iter().enumerate() {
+        let mut window = VecDeque::<&String>::new();
+        for (place, (point, shape)) in stream.iter().enumerate() {
+            if window.front() != Some(&shape) {
+                window.push_front(shape);
+                window.truncate(WINDOW);
+            }
+            let episode = record.episode_at(timeline.call(*point).at);
+            let distances = window.iter().enumerate();
+            let (rarity, distance) = distances
+                .map(|(at, it)| (counts.0[*it], at))
+                .min()
+                .unwrap_or_default();
+            let next = stream.get(place + 1).map_or("the end", |(_, next)| next);
+            let change = window
+                .iter()
+                .skip(1)
+                .take(WINDOW / 2)
+                .find(|it| changes_names(it));
+            let since = stream[place.saturating_sub(LAGGING)].0;
+            let lags = |other: &Vec<(usize, String)>| {
+                other.partition_point(|it| it.0 < since) == other.partition_point(|it| it.0 <= *point)
+            };
+            sites.extend((episode.absent != Some(node)).then(|| Site {
+                point: *point,
+                situation: episode.situation.clone(),
+                shape: shape.clone(),
+                context: format!("{shape} before {next}, {distance} after {}", window[distance]),
+                step: format!(
+                    "{shape} after {}",
+                    change.map_or("no change of names", |it| it.as_str())
+                ),
+                rarity,
+                changes_names: changes_names(shape),
+                is_degraded: streams.iter().any(lags),
+            }));
+        }
+    }
+    sites
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Many ordinary writes in two situations, and one write that follows a rare call.
+    fn recorded() -> Vec<Site> {
+        let site = |point: usize, situation: &str, context: &str, rarity| Site {
+            point,
+            situation: situation.to_owned(),
+            shape: "write `log`".to_owned(),
+            context: context.to_owned(),
+            step: format!("step of {context}"),
+            rarity,
+            changes_names: false,
+            is_degraded: point == 7,
+        };
+        let ordinary = (1..100).map(|point| site(point, ["load", "snapshot"][point % 2], "ordinary", 99));
+        ordinary
+            .chain([site(100, "snapshot", "after a rename", 1)])
+            .collect()
+    }
+
+    fn first_points(order: &Order, tasks: &[Task], count: usize) -> Vec<usize> {
+        let kills = tasks.iter().filter(|it| it.1 == Losses::Nothing);
+        kills.take(count).map(|it| order.sites[it.0].point).collect()
+    }
+
+    #[test]
+    fn ordinary_call_after_a_rare_one_comes_first_and_then_one_while_a_node_lags() {
+        let order = Order::of(recorded(), 1, Counts::default());
+        assert_eq!(first_points(&order, &order.alone, 2), [100, 7]);
+        assert_eq!(order.points.representatives.len(), 2);
+        let together = first_points(&order, &order.together, 3);
+        assert_eq!([together[0], together[1] % 2, together[2]], [100, 0, 7]);
+    }
+
+    #[test]
+    fn later_exploration_begins_with_the_kinds_that_are_left() {
+        let first = Order::of(recorded(), 1, Counts::default());
+        let checked = Vec::from_iter(first.alone[..2].iter().map(|it| (it.0, true)));
+        let second = Order::of(recorded(), 2, first.counts_after(&checked));
+        let next = &second.sites[second.alone[0].0];
+        assert_eq!(next.situation, "load");
+        assert_eq!(second.points.representatives, [next.point]);
+    }
+}

@@ -1,0 +1,151 @@
+//! Runs scripts under load, one after another, for a caller that chooses each from what the last one has shown.
+//!
+//! The load stops between two scripts. There are no final reads and no verdict.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use checker::history::Nanos;
+use nemesis::backend::lab::Lab;
+use nemesis::fault::script::Script;
+use nemesis::plan::FaultStep;
+use nemesis::{FaultKind, FaultPlan, FaultSpec};
+use tokio::runtime::Runtime;
+
+use super::progress::Live;
+use super::recording::Recording;
+use super::signals::Signals;
+use super::steering::Steering;
+use super::workers::Workers;
+use super::{Run, file_limit, runtime};
+use crate::cluster::{Provisioner, StartPlan};
+use crate::config::Settings;
+use crate::config::schedule::Schedule;
+use crate::record::folder::RunDir;
+use crate::workload::Load;
+
+/// How often a running script is checked for a reason to end it.
+const POLL: Duration = Duration::from_millis(50);
+
+/// A cluster that is ready, with its clients and its history.
+pub(crate) struct Player<'a> {
+    run: Run<'a>,
+    runtime: &'a Runtime,
+    recording: Recording,
+    workers: Workers,
+    load: Option<Box<dyn Load>>,
+    steering: Steering,
+    /// How long the cluster took to start.
+    pub(crate) startup: Duration,
+}
+
+/// Starts a cluster on simulated disks, and stops it after `work`. The history is written to `dir`.
+pub(crate) fn with_player<T>(
+    config: &Settings,
+    provisioner: &mut dyn Provisioner,
+    dir: &RunDir,
+    work: impl FnOnce(&mut Player<'_>) -> Result<T>,
+) -> Result<T> {
+    file_limit::make_room(config.concurrency)?;
+    let (runtime, live, launched) = (runtime()?, Arc::new(Live::silent()), Instant::now());
+    let plan = StartPlan {
+        system: &config.system,
+        nodes: config.nodes,
+        dir,
+        seed: config.seed,
+        faults: &config.families.concat(),
+        has_all_faults: false,
+        functions: None,
+        watches_files: true,
+        owner: std::process::id(),
+    };
+    let cluster = provisioner.start(&plan, &runtime)?;
+    let signals = Signals::install(&runtime, &live)?;
+    let run = Run {
+        config,
+        provisioner,
+        cluster: &cluster,
+        dir,
+        schedule: &Schedule::of(config)?,
+        named: Vec::new(),
+        launched,
+    };
+    let mut player = runtime.block_on(async {
+        let client = cluster.client(&config.system, config.timeout)?;
+        let startup = run.await_cluster(&client, &signals).await?;
+        let recording = run.start_recording(&live)?;
+        // The task ends with the runtime.
+        run.watch_leaders(&client, &recording);
+        let (mut workers, (load, steering)) =
+            (run.workers(&client, &recording, &signals), run.steered_load());
+        workers.steering = Some(steering.clone());
+        anyhow::Ok(Player {
+            run,
+            runtime: &runtime,
+            recording,
+            workers,
+            load: Some(load),
+            steering,
+            startup,
+        })
+    })?;
+    let result = work(&mut player);
+    drop(player);
+    cluster.stop();
+    runtime.shutdown_background();
+    result
+}
+
+impl Player<'_> {
+    pub(crate) fn lab(&self) -> Result<Lab> {
+        self.run.cluster.lab().context("the nodes are not in the lab")
+    }
+
+    /// The instant of a time in the history.
+    pub(crate) fn instant(&self, time: Nanos) -> Instant {
+        self.recording.recorder.instant(time)
+    }
+
+    /// Runs `script`, waits until the system has recovered, and flushes the history. Returns early at `deadline`, or if a
+    /// node crashes.
+    pub(crate) fn play(&mut self, script: &Script, deadline: Instant) -> Result<()> {
+        let fault = FaultSpec::from(FaultKind::Script(script.clone()));
+        let mut plan = FaultPlan::calm(self.run.config.seed, POLL);
+        plan.steps
+            .push(FaultStep::new(Duration::ZERO, fault.clone(), Duration::ZERO));
+        let mut config = Settings {
+            families: vec![vec![fault]],
+            plan: Some((self.run.dir.path().to_owned(), plan)),
+            ..self.run.config.clone()
+        };
+        (config.spec.time_limit, config.spec.open_ended) = (POLL, true);
+        let config = &config;
+        let run = Run {
+            config,
+            schedule: &Schedule::of(config)?,
+            named: Vec::new(),
+            ..self.run
+        };
+        let (recording, load) = (&self.recording, self.load.take().context("the load has failed")?);
+        recording.stop.send_replace(false);
+        let end_early = async {
+            while Instant::now() < deadline && !recording.faults.has_failed() {
+                tokio::time::sleep(POLL).await;
+            }
+            recording.stop.send_replace(true);
+            std::future::pending().await
+        };
+        self.load = Some(self.runtime.block_on(async {
+            let mut driver = run.fault_driver(&self.workers, recording, self.startup, &self.steering);
+            tokio::select! {
+                load = run.load_under_faults(&mut self.workers, load, &mut driver, recording) => load,
+                never = end_early => never,
+            }
+        })?);
+        if let Some(signal) = self.workers.signals.came() {
+            bail!("{signal} during the recording");
+        }
+        Ok(recording.recorder.flush()?)
+    }
+}
