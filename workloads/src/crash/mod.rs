@@ -79,6 +79,9 @@ use timeline::Timeline;
 /// A second recording may take a quarter of the budget, and at least this long.
 const LEAST_RERUN: Duration = Duration::from_secs(15);
 
+/// The stack of a thread that may play a script. Its futures need as much as the main thread has.
+const STACK: usize = 8 << 20;
+
 /// An exploration or a replay whose settings are valid.
 pub(crate) struct Crash {
     args: CrashArgs,
@@ -540,7 +543,8 @@ impl Crash {
 }
 
 fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
-    std::thread::scope(|scope| join(scope.spawn(work)))
+    let builder = std::thread::Builder::new().stack_size(STACK);
+    std::thread::scope(|scope| join(builder.spawn_scoped(scope, work).expect("a thread can be started")))
 }
 
 fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {

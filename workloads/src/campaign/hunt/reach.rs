@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::fault::Event;
-use nemesis::{Ability, FaultKind, FaultSpec, Target};
+use nemesis::{Ability, FaultSpec};
 use serde::Serialize;
 
 use super::experiment::Entry;
-use super::faults::target;
 use super::load::Style;
 use super::schedule::List;
 use super::search::Item;

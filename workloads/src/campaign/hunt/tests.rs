@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use nemesis::fault::{DiskFault, During, Event, Meanwhile, StormPart};
+use nemesis::fault::{DiskFault, Event, Meanwhile, StormPart};
 use nemesis::plan::FaultStep;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 
