@@ -68,11 +68,9 @@ class Search:
             return Result(crash["verdict"], True, tuple(findings), extent)
         if not (hunt := read_json(self.folder / "hunt/hunt.json")):
             return Result()
-        # A hunt reports the findings of its `crash` stage when that ends.
-        stage = read_json(Path(hunt["crash"]["report"]).with_name("crash.json")) if "crash" in hunt else {}
-        began = hunt.get("crash", {}).get("began_s", 0)
+        stage = hunt.get("crash", {})
         new = [it for it in stage.get("findings", ()) if not it["known"]]
-        findings = [Finding.of_crash(it, began + stage["seconds"]) for it in new]
+        findings = [Finding.of_crash(it, stage["began_s"] + it["seconds"]) for it in new]
         for it in hunt["findings"]:
             folder = Path(it["folder"] or self.folder)
             findings.append(Finding(it["seconds"], folder, it["workload"], it["anomaly"], ",".join(it["faults"])))

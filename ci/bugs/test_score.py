@@ -51,8 +51,7 @@ diagnosis = {"cause": script.get("cause", "cannot-tell"), "candidates": script.g
 diagnosis["life"] = script.get("life")
 (out / "results.json").write_text(json.dumps({"diagnosis": diagnosis}))
 if "crash" in script:
-    summary["crash"] = {"report": str(out / "report.html")}
-    (out / "crash.json").write_text(json.dumps({"seconds": 7, "findings": script["crash"]}))
+    summary["crash"] = {"began_s": 3, "findings": [it | {"seconds": 4} for it in script["crash"]]}
 (out / "next.json").write_text(json.dumps(summary))
 (out / "next.json").rename(out / "hunt.json")
 sys.exit(bool(anomalies))

@@ -185,7 +185,7 @@ impl Image {
     }
 
     /// The root directory alone.
-    pub(crate) fn emptied(&self) -> Image {
+    pub fn emptied(&self) -> Image {
         let root = |node: &Node| {
             (
                 ROOT,

@@ -31,7 +31,8 @@ impl Operator {
             let (members, folder) = (members.to_vec(), folder.to_owned());
             nemesis.define_action(&name, move |node: &NodeId| {
                 let member = members.iter().find(|member| member.id == *node);
-                operator.act(&system, &fault.kind, member.ok_or("unknown node")?, &folder)
+                let ((runtime, client), member) = (operator.connection()?, member.ok_or("unknown node")?);
+                runtime.block_on(act(&system, &fault.kind, (&client, member), &folder))
             });
         }
         operator
@@ -45,20 +46,23 @@ impl Operator {
     pub(super) fn connection(&self) -> Result<(Handle, Client), String> {
         Ok(self.0.lock().clone().ok_or("the cluster is not ready yet")?)
     }
+}
 
-    fn act(&self, system: &System, kind: &CustomKind, member: &Member, folder: &Path) -> Result<(), String> {
-        let (runtime, client) = self.connection()?;
-        let bound = bindings(system, &client, member);
-        match kind {
-            CustomKind::Request(request) => runtime
-                .block_on(client.act(system, request, member.client, bound))
-                .map(drop),
-            CustomKind::Shell(template) => {
-                let script = Script::in_folder(template.fill_shell(&bound), folder);
-                runtime.block_on(script.run(SHELL_LIMIT)).map(drop)
-            }
-            CustomKind::Damage(..) => unreachable!("damage is no action"),
+/// Performs an operator action at a member. A shell command runs in `folder`.
+pub(crate) async fn act(
+    system: &System,
+    kind: &CustomKind,
+    (client, member): (&Client, &Member),
+    folder: &Path,
+) -> Result<(), String> {
+    let bound = bindings(system, client, member);
+    match kind {
+        CustomKind::Request(request) => client.act(system, request, member.client, bound).await.map(drop),
+        CustomKind::Shell(template) => {
+            let script = Script::in_folder(template.fill_shell(&bound), folder);
+            script.run(SHELL_LIMIT).await.map(drop)
         }
+        CustomKind::Damage(..) => unreachable!("damage is no action"),
     }
 }
 

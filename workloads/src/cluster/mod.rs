@@ -45,6 +45,7 @@ use nemesis::{Nemesis, NodeId, Rejoin, Ticker, control};
 use parking_lot::Mutex;
 
 pub(crate) use crate::system::Member;
+pub(crate) use actions::act;
 pub(crate) use assertion_output::assertion_files;
 pub(crate) use compose::NODES as DOCKER_NODES;
 pub(crate) use compose::Project;

@@ -544,7 +544,13 @@ impl Crash {
 
 fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     let builder = std::thread::Builder::new().stack_size(STACK);
-    std::thread::scope(|scope| join(builder.spawn_scoped(scope, work).expect("a thread can be started")))
+    std::thread::scope(|scope| {
+        join(
+            builder
+                .spawn_scoped(scope, work)
+                .expect("a thread can be started"),
+        )
+    })
 }
 
 fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {

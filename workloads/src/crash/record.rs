@@ -186,7 +186,7 @@ pub(super) fn record_with(
 impl Recorder<'_, '_> {
     /// Performs the load up to the injection, and then one more write, which a damaged log would lose.
     fn run_until(&mut self, injection: &Injection) -> Result<()> {
-        let (workload, script) = (self.store.workload, self.store.workload.steps());
+        let (workload, script) = (self.store.workload, self.store.steps());
         let (length, mut is_intact) = (script.len(), true);
         let growth = (0..self.remaining)
             .map_while(|number| workload.growth(number))
@@ -200,6 +200,7 @@ impl Recorder<'_, '_> {
                 Step::Write(_) if self.remaining == 0 => {}
                 Step::Write(write) => self.write_despite(injection, write)?,
                 Step::Maintain => self.load.failure = self.maintain().filter(|_| injection.hit().is_none()),
+                Step::Action(name) => self.act(&name),
                 Step::Reopen | Step::Kill => is_intact = self.restart(matches!(step, Step::Reopen))?,
             }
         }
@@ -276,6 +277,16 @@ impl Recorder<'_, '_> {
         None
     }
 
+    /// An action may fail, as one does that needs a second node.
+    fn act(&mut self, name: &str) {
+        match self.store.act(name) {
+            Ok(()) => std::thread::sleep(BACKGROUND),
+            Err(error) => (self.load.notes).push(format!(
+                "not tested, because it failed: the action `{name}`: {error}"
+            )),
+        }
+    }
+
     fn past(&self) -> Past<'_> {
         self.load
             .past(self.load.writes.len(), self.load.acknowledged.len())
@@ -335,12 +346,13 @@ impl Recorder<'_, '_> {
 
     /// Returns whether the load can continue.
     fn follow_script(&mut self) -> Result<bool> {
-        for step in self.store.workload.steps() {
+        for step in self.store.steps() {
             self.monitor.barrier.find_carriers();
             match step {
                 Step::Write(_) if self.remaining == 0 => {}
                 Step::Write(write) => self.write(write)?,
                 Step::Maintain => self.load.failure = self.maintain(),
+                Step::Action(name) => self.act(&name),
                 Step::Reopen | Step::Kill => {
                     self.require_readable()?;
                     if !self.restart(matches!(step, Step::Reopen))? {

@@ -11,11 +11,11 @@ use tokio::sync::Notify;
 
 use super::recording::{CrashState, LIMIT};
 use super::subject::with_quote;
-use super::workload::{Observed, Past, Read, Symptom, Violation, Workload};
+use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
 use crate::client::Client;
 use crate::client::embedded::{NOT_RUNNING, RESET};
 use crate::client::exercise::Exerciser;
-use crate::cluster::{Boot, Restartable};
+use crate::cluster::{Boot, Restartable, act};
 use crate::exercise::{DUMP, Dump};
 use crate::generator::Invocation;
 use crate::system::{Clients, Durability, Outcome, System};
@@ -102,6 +102,8 @@ pub(super) struct Store<'a> {
     pub(super) runtime: Runtime,
     /// Set for the workload `exercise`, with its seed.
     pub(super) exerciser: Option<(Exerciser, u64)>,
+    /// The operator actions that the load includes.
+    pub(super) actions: &'a [String],
     /// The member that gets the next request.
     place: usize,
     /// Whether the fork server is still running after it has killed the store's program.
@@ -134,10 +136,34 @@ impl<'a> Store<'a> {
             system,
             workload,
             exerciser: None,
+            actions: &[],
             runtime,
             place: 0,
             is_parked: false,
         })
+    }
+
+    /// The steps of the load. The operator actions come before its first restart.
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let mut steps = self.workload.steps();
+        let restart = steps
+            .iter()
+            .position(|it| matches!(it, Step::Reopen | Step::Kill));
+        let place = restart.unwrap_or(steps.len());
+        steps.splice(place..place, self.actions.iter().cloned().map(Step::Action));
+        steps
+    }
+
+    /// Performs an operator action at the first node.
+    pub(super) fn act(&self, name: &str) -> Result<(), String> {
+        let (kind, cluster) = (&self.system.deployment.faults[name].kind, &self.cluster);
+        let folder = cluster.specs[0].dir.parent().ok_or("the node has no folder")?;
+        (self.runtime).block_on(act(
+            self.system,
+            kind,
+            (&cluster.client, &cluster.members[0]),
+            folder,
+        ))
     }
 
     /// Starts the store on `state` and reads it; then writes, kills it, starts it and reads it again. Each start may take

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use nemesis::FaultKind;
 use nemesis::backend::lab::{LabHandle, Net};
 use nemesis::disk::Trace;
 use parking_lot::Mutex;
@@ -27,6 +28,7 @@ use super::workload::{Past, Violation, Workload};
 use crate::client::exercise::Exerciser;
 use crate::cluster::binary::Binary;
 use crate::cluster::{Boot, LabSpec, Restartable, StartPlan};
+use crate::config::{is_in_scope, promises_recovery};
 use crate::exercise::EXERCISE;
 use crate::record::folder::RunDir;
 use crate::record::system_files::SystemFiles;
@@ -44,6 +46,8 @@ pub(super) struct SystemSubject {
     pub(super) source: Source,
     system: System,
     cluster: Option<Setup>,
+    /// The operator actions whose calls get disk errors too.
+    actions: Vec<String>,
     workload: Box<dyn Workload>,
     seed: u64,
     /// Set for the workload `exercise`.
@@ -80,6 +84,18 @@ pub(super) fn lacks_key_values(system: &System) -> Option<String> {
         .into_iter()
         .find(|f| !system.operation.contains_key(*f));
     missing.map(|f| format!("`crash` needs the operation `{f}`, which the file of system {name} lacks"))
+}
+
+/// The operator actions of the system file that `[scope]` allows.
+pub(super) fn operator_actions(system: &System, nodes: usize) -> impl Iterator<Item = FaultKind> {
+    let deployment = &system.deployment;
+    let faults = deployment
+        .faults
+        .keys()
+        .filter_map(move |name| deployment.faults_named(name, nodes)?.pop());
+    let actions = faults
+        .filter(|it| it.kind.action().is_some() && is_in_scope(system, it) && promises_recovery(system, it));
+    actions.map(|it| it.kind)
 }
 
 impl SystemSubject {
@@ -180,6 +196,10 @@ impl SystemSubject {
                 workload: own,
                 commands: None,
             },
+            actions: Vec::from_iter(
+                operator_actions(&system, nodes)
+                    .filter_map(|it| it.action().filter(|_| args.errors).map(str::to_owned)),
+            ),
             system,
             cluster,
             workload,
@@ -288,6 +308,7 @@ impl Subject for SystemSubject {
     fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> {
         let cluster = self.restartable(dir, TIMEOUT)?;
         let mut store = Store::new(cluster, handle, &self.system, &*self.workload)?;
+        store.actions = &self.actions;
         if self.exercise_seed.is_some() {
             let here = crate::cluster::programs_folder(&self.system, dir)?;
             store.exerciser = Exerciser::new(&self.system, &here, 1).zip(self.exercise_seed);

@@ -17,6 +17,8 @@ pub(super) enum Step {
     Write(Invocation),
     /// A checkpoint, compaction or flush, if the system has `maintain`.
     Maintain,
+    /// The operator action of this name.
+    Action(String),
     /// The store is shut down and started again.
     Reopen,
     /// The store is killed and started again.

@@ -16,6 +16,16 @@ state: dict[str, str] = dict(map(json.loads, whole.splitlines()))
 committing = threading.Lock()
 
 
+def compact() -> None:
+    """Ignores a short write."""
+    global log
+    new = os.open(f"{sys.argv[1]}/new", os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_TRUNC)
+    os.write(new, b"".join(json.dumps(pair).encode() + b"\n" for pair in state.items()))
+    os.fsync(new)
+    os.rename(f"{sys.argv[1]}/new", f"{sys.argv[1]}/log")
+    log = new
+
+
 class Handler(socketserver.StreamRequestHandler):
     def word(self) -> str:
         return self.rfile.read(int(self.rfile.readline()[1:]) + 2)[:-2].decode()
@@ -44,6 +54,9 @@ class Handler(socketserver.StreamRequestHandler):
                     self.set(key, value)
                 case ["GET", key]:
                     self.wfile.write(f"+{state[key]}\r\n".encode() if key in state else b"$-1\r\n")
+                case ["COMPACT"]:
+                    compact()
+                    self.wfile.write(b"+OK\r\n")
                 case _:
                     self.wfile.write(b"+OK\r\n")
 

@@ -648,6 +648,19 @@ fn store_must_not_serve_without_its_data_after_a_disk_error() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn calls_of_an_operator_action_get_disk_errors() {
+    let dir = folder();
+    let file = log_server(dir.path(), "none");
+    let action =
+        "fault.compact.request = { command = ['COMPACT'], rules = [{ outcome = 'ok', status = '200' }] }\n";
+    fs::write(&file, fs::read_to_string(&file).expect("written") + action).expect("writable");
+    let line = format!("crash --errors --system {file} --except disk-error --writes 2 --budget 10m");
+    let out = expect(dir.path(), &line, 1);
+    assert!(out.contains("needs disk-full in new at write"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn recovery_that_always_fails_is_not_blamed_on_a_call() {
     for bug in ["stale-lock", "empties-log"] {
         let finding = finding(folder().path(), bug);

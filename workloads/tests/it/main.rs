@@ -14,6 +14,7 @@ mod clients;
 mod command_line;
 mod compose;
 mod crash;
+mod crash_cluster;
 mod databases;
 mod deployment;
 mod docs;

@@ -25,7 +25,9 @@ impl LabHandle {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         let _ = mount(Some("tmpfs"), "/dev/shm", Some("tmpfs"), flags, None::<&str>);
         for path in private {
-            mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some("mode=755"))?;
+            // Huge pages, if the kernel has them, halve the cost of the large logs that some stores allocate at each start.
+            let with = |options| mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some(options));
+            with("mode=755,huge=within_size").or_else(|_| with("mode=755"))?;
         }
         self.duplicate()
     }

@@ -1,6 +1,5 @@
 //! The crash states of a hunt: turns of `workloads crash`, which together get a share of the budget.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,17 +25,16 @@ const SHORTEST: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(20)
 const STARTS: u32 = 6;
 /// The turns' results directory, inside the hunt's.
 pub(super) const FOLDER: &str = "crash";
-/// The file in that directory that records how many seconds into the hunt the last turn began.
+/// The file in that directory that has a line for each turn: how many seconds into the hunt it began, its part of the
+/// share in seconds, and how many times as long it may take.
 const BEGAN: &str = "began";
-/// The file that records how many seconds of the share were used before the last turn, and with it.
-const USED: &str = "used";
 /// The range for the number of writes in a shortened load. Checking one crash state requires starting the system once,
 /// so the budget limits how many states can be checked. If it allows fewer starts than the upper limit, the load is
 /// shortened to one write per start, but to no fewer writes than the lower limit. A longer load would produce many more
 /// crash states than could be checked.
 const FEW_WRITES: (u32, u32) = (16, 64);
 
-/// The result of the last turn, with the totals of all. No turn follows one that prevents a pass.
+/// The result of the worst turn, with the totals and the findings of all.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct CrashStage {
     headline: String,
@@ -51,9 +49,6 @@ pub(super) struct CrashStage {
     /// Its findings, and those of its doubts that prevent a pass.
     #[serde(skip)]
     pub(super) assessment: Assessment,
-    /// Whether another turn would check new states.
-    #[serde(skip)]
-    has_more: bool,
 }
 
 /// The turns that a hunt may run.
@@ -73,6 +68,21 @@ pub(super) struct Moment {
     /// The number of clusters that run at once.
     pub(super) width: usize,
     pub(super) startup: Duration,
+}
+
+impl Moment {
+    fn stretch(self) -> u32 {
+        if self.width > 1 { 2 } else { 1 }
+    }
+}
+
+/// A turn that ran to its end, or has a finding.
+struct Turn {
+    folder: PathBuf,
+    summary: Summary,
+    began_s: f64,
+    /// How much of the share it has used.
+    used_s: f64,
 }
 
 impl Planned {
@@ -126,13 +136,17 @@ impl Planned {
     pub(super) fn is_due(&self, out: &Path, elapsed: Duration) -> bool {
         let used = used(out);
         let delay = self.portion(used) * u32::from(self.is_cluster) * 3 / 2;
-        elapsed >= used * SHARE + delay && CrashStage::read(out).is_none_or(|it| it.has_more)
+        elapsed >= used * SHARE + delay
+            && (self.is_cluster
+                || turns(out)
+                    .last()
+                    .is_none_or(|it| it.has_doubt(DoubtKind::OutOfTime)))
     }
 
     /// Returns the job of the next turn, or `None` if the share or the budget has too little time for it.
     pub(super) fn job(&self, out: &Path, now: Moment) -> Option<Job> {
         let (portion, left) = (self.portion(used(out)), self.budget.saturating_sub(now.elapsed));
-        let budget = (portion * if now.width > 1 { 2 } else { 1 }).min(left * 2 / 3);
+        let budget = (portion * now.stretch()).min(left * 2 / 3);
         let (starts, turns) = (budget.div_duration_f64(now.startup) as u32, turns(out));
         let mut arguments = self.arguments.clone();
         arguments.extend([
@@ -140,11 +154,7 @@ impl Planned {
             format!("--budget={}s", budget.as_secs()),
             format!("--within={}s", left.as_secs() * 9 / 10),
         ]);
-        arguments.extend(
-            turns
-                .last()
-                .map(|(folder, _)| format!("--after={}", folder.display())),
-        );
+        arguments.extend(turns.last().map(|it| format!("--after={}", it.folder.display())));
         if !self.is_cluster && starts < FEW_WRITES.1 {
             arguments.push(format!("--writes={}", starts.max(FEW_WRITES.0)));
         }
@@ -157,40 +167,56 @@ impl Planned {
         })
     }
 
-    /// Records that a turn begins `elapsed` into the hunt.
-    pub(super) fn begin(&self, out: &Path, elapsed: Duration) -> std::io::Result<()> {
-        let (folder, used) = (out.join(FOLDER), used(out));
-        std::fs::create_dir_all(&folder)?;
-        let shares = [used, used + self.portion(used)].map(|it| it.as_secs_f64());
-        let progress = serde_json::json!([turns(out).len(), shares]);
-        std::fs::write(folder.join(USED), progress.to_string())?;
-        std::fs::write(folder.join(BEGAN), elapsed.as_secs_f64().to_string())
+    /// Records that a turn begins. It takes the place of one that did not finish.
+    pub(super) fn begin(&self, out: &Path, now: Moment) -> std::io::Result<()> {
+        let path = out.join(FOLDER).join(BEGAN);
+        let earlier = std::fs::read_to_string(&path).unwrap_or_default();
+        let [began, portion] = [now.elapsed, self.portion(used(out))].map(|it| it.as_secs_f64());
+        let line = format!("{began} {portion} {}", now.stretch());
+        let lines = earlier.lines().take(turns(out).len()).chain([line.as_str()]);
+        std::fs::create_dir_all(out.join(FOLDER))?;
+        std::fs::write(path, Vec::from_iter(lines).join("\n"))
     }
 }
 
-/// The folder and the results of each turn that ran to its end or has a finding, oldest first.
-fn turns(out: &Path) -> Vec<(PathBuf, Summary)> {
-    let all = folders(&out.join(FOLDER));
-    let all = all.iter().flat_map(|test| folders(test));
-    let all = all.filter_map(|it| Some((it.canonicalize().ok()?, Summary::read(&it).ok()??)));
-    let is_whole = |it: &Summary| {
-        it.assessment()
+impl Turn {
+    fn has_doubt(&self, kind: DoubtKind) -> bool {
+        self.summary
+            .assessment()
             .doubts()
             .iter()
-            .all(|it| it.kind != DoubtKind::Interrupted)
+            .any(|it| it.kind == kind)
+    }
+}
+
+/// The turns of the hunt in `out`, oldest first.
+fn turns(out: &Path) -> Vec<Turn> {
+    let text = std::fs::read_to_string(out.join(FOLDER).join(BEGAN)).unwrap_or_default();
+    let turn = |(folder, line): (PathBuf, &str)| {
+        let summary = Summary::read(&folder).ok()??;
+        let mut numbers = line.split(' ').flat_map(str::parse);
+        let [began_s, portion, stretch] =
+            [0.0, f64::MAX, 1.0].map(|default| numbers.next().unwrap_or(default));
+        Some(Turn {
+            folder: folder.canonicalize().ok()?,
+            began_s,
+            used_s: (summary.seconds / stretch).min(portion),
+            summary,
+        })
     };
-    all.filter(|(_, it)| !it.findings.is_empty() || is_whole(it))
+    let all = folders(&out.join(FOLDER));
+    let all = all
+        .iter()
+        .flat_map(|test| folders(test))
+        .zip(text.lines())
+        .filter_map(turn);
+    all.filter(|it| !it.summary.findings.is_empty() || !it.has_doubt(DoubtKind::Interrupted))
         .collect()
 }
 
-/// How much of the share the turns have used. One that did not finish is repeated, and so does not count.
+/// How much of the share the turns have used.
 fn used(out: &Path) -> Duration {
-    let (text, turns) = (std::fs::read(out.join(FOLDER).join(USED)), turns(out));
-    let seconds = match serde_json::from_slice::<(usize, [f64; 2])>(&text.unwrap_or_default()) {
-        Ok((earlier, shares)) => shares[usize::from(turns.len() > earlier)],
-        Err(_) => turns.iter().map(|(_, it)| it.seconds).sum(),
-    };
-    Duration::try_from_secs_f64(seconds).unwrap_or_default()
+    Duration::try_from_secs_f64(turns(out).iter().map(|it| it.used_s).sum()).unwrap_or_default()
 }
 
 /// Whether a hunt can pass despite this doubt. A cluster's situation may fail to come about, as a scenario's may.
@@ -205,7 +231,7 @@ impl CrashStage {
 
     /// How long the hunt in `out` had searched when its last turn ended.
     pub(super) fn ended(out: &Path) -> Option<Duration> {
-        Duration::try_from_secs_f64(Self::read(out)?.began_s + turns(out).last()?.1.seconds).ok()
+        Duration::try_from_secs_f64(turns(out).last().map(|it| it.began_s + it.summary.seconds)?).ok()
     }
 
     /// Decides whether to accept a turn's result, or to repeat the turn alone because parallel runs may have disturbed
@@ -231,9 +257,6 @@ impl CrashStage {
         let doubts = whole.doubts().iter().filter(|it| !is_tolerated(it, is_cluster));
         let assessment = Assessment::new(whole.findings.clone(), doubts.cloned());
         Self {
-            has_more: assessment.grade() != Grade::Fail
-                && assessment.doubts().is_empty()
-                && (is_cluster || !whole.doubts().is_empty()),
             headline: summary.headline,
             states_checked: summary.states_checked,
             by_situation: summary.by_situation,
@@ -247,24 +270,35 @@ impl CrashStage {
 
     /// The results of the turns of the hunt in `out`, if one has ended.
     pub(super) fn read(out: &Path) -> Option<Self> {
-        let mut turns = turns(out);
-        let (folder, last) = turns.pop()?;
-        let mut stage = Self::of(&folder, last);
-        let mut earlier = BTreeMap::<String, Vec<Coverage>>::new();
-        for (_, turn) in turns {
-            stage.states_checked += turn.states_checked;
-            for it in turn.by_situation {
-                earlier.entry(it.situation.clone()).or_default().push(it);
+        let of_turn = |it: Turn| Self {
+            began_s: it.began_s,
+            ..Self::of(&it.folder, it.summary)
+        };
+        let mut all = Vec::from_iter(turns(out).into_iter().map(of_turn));
+        let worst = all.iter().position(|it| it.assessment.grade() == Grade::Fail);
+        let worst = worst.or_else(|| all.iter().position(|it| !it.assessment.doubts().is_empty()));
+        let mut stage = all.remove(worst.or(all.len().checked_sub(1))?);
+        all.into_iter().for_each(|it| stage.add(it));
+        Some(stage)
+    }
+
+    fn add(&mut self, other: Self) {
+        self.states_checked += other.states_checked;
+        for more in other.by_situation {
+            match self
+                .by_situation
+                .iter_mut()
+                .find(|it| it.situation == more.situation)
+            {
+                Some(total) => total.add(&more),
+                None => self.by_situation.push(more),
             }
         }
-        for total in &mut stage.by_situation {
-            let same = earlier.remove(&total.situation).unwrap_or_default();
-            same.iter().for_each(|it| total.add(it));
+        for mut finding in other.findings {
+            finding.seconds += other.began_s - self.began_s;
+            let is_new = self.findings.iter().all(|it| it.signature != finding.signature);
+            self.findings.extend(is_new.then_some(finding));
         }
-        stage.by_situation.extend(earlier.into_values().flatten());
-        let began = std::fs::read_to_string(out.join(FOLDER).join(BEGAN));
-        stage.began_s = began.ok().and_then(|it| it.parse().ok()).unwrap_or(0.0);
-        Some(stage)
     }
 
     /// The result of a turn that ended by itself without a verdict. `why` has its last words.
@@ -277,7 +311,7 @@ impl CrashStage {
     /// Deletes what an unfinished turn has left.
     pub(super) fn tidy(out: &Path) {
         let (kept, all) = (turns(out), folders(&out.join(FOLDER)));
-        let is_kept = |it: &PathBuf| kept.iter().any(|(turn, _)| turn.file_name() == it.file_name());
+        let is_kept = |it: &PathBuf| kept.iter().any(|turn| turn.folder.file_name() == it.file_name());
         let left = all
             .iter()
             .flat_map(|test| folders(test))
@@ -295,7 +329,7 @@ impl CrashStage {
     /// The folders of the turns that have findings.
     pub(super) fn folders(out: &Path) -> impl Iterator<Item = PathBuf> {
         let turns = turns(out).into_iter();
-        turns.filter_map(|(folder, it)| (!it.findings.is_empty()).then_some(folder))
+        turns.filter_map(|it| (!it.summary.findings.is_empty()).then_some(it.folder))
     }
 
     pub(super) fn line(&self) -> String {

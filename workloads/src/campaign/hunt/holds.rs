@@ -25,17 +25,24 @@ const LENGTHS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_s
 /// snapshot arrives while the node is held. Each operator action then gets a run of its own.
 pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
     has_snapshots(plan).then_some(())?;
-    sweep_calls(plan, During::Snapshot)
+    sweep_calls(plan, During::Snapshot, Target::All)
 }
 
 /// Plans a sweep over the file calls that nodes make during an election.
 pub(super) fn votes(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep_calls(plan, During::Election)
+    sweep_calls(plan, During::Election, Target::All)
 }
 
 /// Plans a sweep over the file calls that nodes make while they serve the load.
 pub(super) fn calls(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep_calls(plan, During::Load)
+    sweep_calls(plan, During::Load, Target::All)
+}
+
+/// Plans a sweep over the file calls that an operator action causes. Successive runs take the actions in turn.
+pub(super) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
+    let actions = Some(actions(plan)).filter(|_| !plan.space.has_crash_states)?;
+    let action = &actions[plan.round.checked_rem(actions.len())?];
+    sweep_calls(plan, During::Action(action.label()), target(action)?)
 }
 
 /// Plans sweeps that hold connections between nodes, one for each situation (such as an election).
@@ -135,7 +142,7 @@ fn length(plan: &Timeline<'_>) -> Duration {
     tries.max(plan.pace.overhead * 3).clamp(LENGTHS.0, LENGTHS.1)
 }
 
-fn sweep_calls(plan: &mut Timeline<'_>, during: During) -> Option<()> {
+fn sweep_calls(plan: &mut Timeline<'_>, during: During, target: Target) -> Option<()> {
     let (side, files) = (Side::Before, None);
     plan.space.sizes[0]
         .observes(&Event::Rename { side, files })
@@ -144,7 +151,15 @@ fn sweep_calls(plan: &mut Timeline<'_>, during: During) -> Option<()> {
     if plan.space.has_crash_states {
         (hold.meanwhile).retain(|it| !matches!(it, Meanwhile::Kill | Meanwhile::PowerFailure));
     }
-    sweep(plan, Hold { during, ..hold }, length(plan))
+    sweep(
+        plan,
+        Hold {
+            during,
+            target,
+            ..hold
+        },
+        length(plan),
+    )
 }
 
 /// The number of operator actions that the hunt may run.

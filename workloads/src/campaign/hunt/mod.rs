@@ -108,7 +108,7 @@ impl Hunt {
     pub(crate) fn new(args: HuntArgs, typed: &RunSpec, pods: Option<Pods>) -> Result<Self> {
         let mut space = Space::new(typed, &args)?;
         let crash = crash::Planned::new(&args, typed, &space);
-        space.has_crash_states = crash.is_some();
+        space.has_crash_states = crash.as_ref().is_some_and(|it| it.is_cluster);
         Ok(Self {
             crash,
             args,
@@ -587,7 +587,7 @@ impl RunningHunt<'_> {
         let Some((planned, job)) = due.and_then(|it| Some((it, it.job(self.out, now)?))) else {
             return Ok(None);
         };
-        (planned.begin(self.out, now.elapsed)).context("cannot create the folder of the crash states")?;
+        (planned.begin(self.out, now)).context("cannot create the folder of the crash states")?;
         let (stop, earlier) = (
             self.deadline().map(Stop::Deadline),
             CrashStage::turn_count(self.out),
@@ -680,6 +680,7 @@ impl RunningHunt<'_> {
                 self.failed_turn = is_required.then_some(failed);
             }
         }
+        CrashStage::tidy(self.out);
         page::write(&self.summary(), self.out)
     }
 

@@ -70,7 +70,7 @@ pub(super) struct Space {
     pub(super) sizes: Vec<FaultSet>,
     /// Whether each client is a process.
     pub(super) has_client_program: bool,
-    /// Whether `workloads crash` tries the kills and power failures at file calls, so that holds need not.
+    /// Whether `workloads crash` tries the kills and power failures at the file calls of each situation, so that holds need not.
     pub(super) has_crash_states: bool,
     /// What is not tested, and why.
     pub(super) skipped: Vec<(String, String)>,

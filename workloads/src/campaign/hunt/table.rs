@@ -175,6 +175,7 @@ static TABLE: &[Row] = {
         Row { name: "exchanges",     plan: Steps(walks::exchanges), is_first: |_| true, turns: walks::exchange_turns, ..HOLD },
         Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, ..STORM },
         Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, is_first: |_| true, turns: |space, _, _| 1 + holds::action_count(space), ..CHECKED_SWEEP },
+        Row { name: "interruptions", plan: Steps(holds::interruptions), turns: |space, _, _| holds::action_count(space), ..SWEEP },
         Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
         Row { name: "calls",         plan: Steps(holds::calls), style: Saves, ..SWEEP },
         // Keep the main workload instead of `write-once`: a message that arrives twice harms only a key that is
@@ -187,7 +188,6 @@ static TABLE: &[Row] = {
 
         // Never scheduled. These rows exist so that stored journals that name them can still be read.
         Row { name: "jitter",        list: None, ..SCENARIO },
-        Row { name: "interruptions", list: None, ..SCENARIO },
         Row { name: "startup",       list: None, ..SCENARIO },
     ]
 };

@@ -60,7 +60,15 @@ impl ClusterExplorer<'_> {
             return Ok(());
         };
         let symptom = group.violation.symptom;
-        let screens = screens && symptom == suspicion.symptom;
+        // A node that exits can be studied alone, which is quicker.
+        let (mut point, mut losses, mut screens) = (point, losses, screens && symptom == suspicion.symptom);
+        if let Some(node) = restarter.exited.filter(|_| !screens && self.can_screen)
+            && let Some(own) = self.last_point_of(node, point)
+            && let own_losses = Vec::from_iter(losses.iter().copied().filter(|it| it.node == node))
+            && self.test(restarter, (own, &own_losses), true)?.is_some()
+        {
+            (point, losses, screens) = (own, own_losses, true);
+        }
         let fails = |restarter: &mut Restarter<'_>, point, losses: &[Loss]| {
             let violation = self
                 .has_time()
@@ -73,14 +81,39 @@ impl ClusterExplorer<'_> {
             )
         };
         let smaller = minimised(&losses, |losses| fails(restarter, point, losses))?;
-        if smaller != losses
+        if (point, &smaller) != (group.cause.point, &group.cause.state)
             && let Some(smaller) = self.confirm(restarter, point, &smaller)?
         {
             group = smaller;
         }
+        // Losing a call may leave the same files as a kill just before it, which is the milder fault.
+        if let Some(earlier) = self.before_losses(&group.cause)
+            && fails(restarter, earlier, &[])?
+            && let Some(killed) = self.confirm(restarter, earlier, &[])?
+        {
+            group = killed;
+        }
         let cause = self.cause(&group, |point, losses| fails(restarter, point, losses))?;
         self.add(group, cause, suspicion);
         Ok(())
+    }
+
+    /// The last point of the crashed node before the first call that `cause` loses.
+    fn before_losses(&self, cause: &Cause) -> Option<usize> {
+        let (timeline, disks) = (self.plan.timeline, self.plan.timeline.at(cause.point));
+        let lost = cause
+            .state
+            .iter()
+            .map(|it| (timeline.first_lost_call(&disks, *it), it.node));
+        let (call, node) = lost.min()?;
+        self.last_point_of(node, call - 1)
+    }
+
+    /// The point after the last call that `node` has made up to `point`.
+    fn last_point_of(&self, node: usize, point: usize) -> Option<usize> {
+        let timeline = self.plan.timeline;
+        let start = timeline.point_of(self.record.episodes[0].began);
+        (start + 1..=point).rfind(|it| timeline.calls[it - 1].0 == node)
     }
 
     /// Whether this failure needs no further tests. One that belongs to a new finding is counted there.

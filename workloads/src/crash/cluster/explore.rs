@@ -32,7 +32,7 @@ pub(super) struct ClusterExplorer<'a> {
     /// The next task of the whole cluster, and of one node.
     next: [AtomicUsize; 2],
     /// Whether a node keeps running without its peers, so that its exit means something.
-    can_screen: bool,
+    pub(super) can_screen: bool,
     /// Whether a bare majority of the nodes serves.
     can_delay: bool,
     pub(super) progress: Mutex<Progress>,
@@ -166,6 +166,7 @@ impl<'a> ClusterExplorer<'a> {
     }
 
     fn perform(&self, restarter: &mut Restarter<'_>, (place, losses): Task, is_alone: bool) -> Result<()> {
+        restarter.needs_peers = !self.can_screen;
         let (site, screens) = (&self.order.sites[place], is_alone && self.can_screen);
         for state in self.states(site.point, losses, is_alone) {
             let shared = self.plan.turn.read();
@@ -301,8 +302,16 @@ impl<'a> ClusterExplorer<'a> {
             .representatives
             .iter()
             .filter(|it| !explored.points.contains(it));
-        let kinds =
-            required.filter_map(|point| Some(self.order.sites.iter().find(|it| it.point == *point)?.kind()));
+        let kinds = required.filter_map(|point| {
+            Some(
+                self.order
+                    .sites
+                    .iter()
+                    .find(|it| it.point == *point)?
+                    .shape
+                    .clone(),
+            )
+        });
         let situations = explored
             .by_situation
             .iter()

@@ -39,8 +39,8 @@ pub(super) type Task = (usize, Losses);
 pub(super) struct Site {
     pub(super) point: usize,
     pub(super) situation: String,
-    /// The call's verb and file pattern.
-    shape: String,
+    /// The call's verb and file pattern. A pass requires one point of each shape.
+    pub(super) shape: String,
     /// Its shape, the next call's, and its distance from the rarest of the calls before it.
     context: String,
     /// Its shape, and the rename or deletion before it.
@@ -53,11 +53,6 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// A pass requires one point of each such kind.
-    pub(super) fn kind(&self) -> String {
-        format!("{} in the situation `{}`", self.shape, self.situation)
-    }
-
     /// Its kind for a check of one node or of the whole cluster: in any situation, and in its own.
     fn kinds(&self, is_alone: bool) -> [String; 2] {
         let kind = if is_alone { &self.context } else { &self.step };
@@ -107,22 +102,27 @@ impl Order {
 
     fn of(mut sites: Vec<Site>, seed: u64, earlier: Counts) -> Self {
         sites.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
-        sites.sort_by_key(|it| !it.is_degraded);
         let (mut counts, mut frequencies, mut points) =
             (earlier.clone(), Counts::default(), Points::default());
         for site in &sites {
             frequencies.add(site.context.clone());
         }
         let (mut alone, mut together) = (Vec::new(), Vec::new());
+        sites.sort_by_cached_key(|it| (frequencies.0[&it.context].ilog2(), it.rarity, !it.is_degraded));
         for (place, site) in sites.iter().enumerate() {
-            let is_required = counts.add(site.kind()) == 0;
+            let is_required = counts.add(site.shape.clone()) == 0;
             points.order.push(site.point);
             points.representatives.extend(is_required.then_some(site.point));
-            let rarity = (frequencies.0[&site.context].ilog2(), site.rarity);
-            let rank = 2 * counts.rank(site, true) * usize::from(!is_required);
-            for (delay, losses) in [(0, Losses::Nothing), (1, Losses::Likeliest), (4, Losses::Single)] {
-                alone.push(((rank + delay, rarity), (place, losses)));
+            let rank = (2 * counts.rank(site, true) + 1) * usize::from(!is_required);
+            for (delay, losses) in [(0, Losses::Nothing), (2, Losses::Likeliest), (5, Losses::Single)] {
+                alone.push((rank + delay, (place, losses)));
             }
+        }
+        // A loss on one node is more likely to show while another lags.
+        let mut places = Vec::from_iter(0..sites.len());
+        places.sort_by_key(|place| !sites[*place].is_degraded);
+        for place in places {
+            let site = &sites[place];
             let rank = (counts.rank(site, false), !site.changes_names, site.rarity);
             together.extend([Losses::Nothing, Losses::Likeliest].map(|losses| (rank, (place, losses))));
         }
@@ -151,7 +151,7 @@ impl Order {
     fn counts_after(&self, checked: &[(usize, bool)]) -> Counts {
         let mut counts = self.earlier.clone();
         for (place, is_alone) in checked {
-            counts.add(self.sites[*place].kind());
+            counts.add(self.sites[*place].shape.clone());
             counts.rank(&self.sites[*place], *is_alone);
         }
         counts
@@ -249,7 +249,7 @@ mod tests {
     fn ordinary_call_after_a_rare_one_comes_first_and_then_one_while_a_node_lags() {
         let order = Order::of(recorded(), 1, Counts::default());
         assert_eq!(first_points(&order, &order.alone, 2), [100, 7]);
-        assert_eq!(order.points.representatives.len(), 2);
+        assert_eq!(order.points.representatives, [100]);
         let together = first_points(&order, &order.together, 3);
         assert_eq!([together[0], together[1] % 2, together[2]], [100, 0, 7]);
     }
@@ -261,6 +261,6 @@ mod tests {
         let second = Order::of(recorded(), 2, first.counts_after(&checked));
         let next = &second.sites[second.alone[0].0];
         assert_eq!(next.situation, "load");
-        assert_eq!(second.points.representatives, [next.point]);
+        assert!(second.points.representatives.is_empty());
     }
 }

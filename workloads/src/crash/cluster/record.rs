@@ -12,7 +12,7 @@ use nemesis::fault::script::Script;
 use nemesis::{Record, Span};
 
 use super::name;
-use super::setup::{CATCH_UP, SNAPSHOT, Setup};
+use super::setup::{CATCH_UP, LONG_ABSENCE, SNAPSHOT, Setup};
 use super::transfer::WriteLog;
 use crate::analysis::{Entry, Note, is_mutation};
 use crate::cluster::{LabProvisioner, other_files};
@@ -27,13 +27,12 @@ use crate::runner::player::{Player, with_player};
 /// The history's name while it is written. A folder that kept this name would be taken for that of a run.
 const RUNNING_HISTORY: &str = "history.jsonl";
 /// A larger budget does not lengthen the recording.
-const LONGEST_BUDGET: Duration = Duration::from_secs(360);
+const LONGEST_BUDGET: Duration = Duration::from_secs(600);
 /// How long the nodes are left alone before the quiet moment.
 const SETTLING: Duration = Duration::from_millis(300);
-/// Each further try at a snapshot transfer lets the node miss this many times as many writes.
+/// The last try at a snapshot transfer lets the node miss this many times as many writes.
 const LAG_FACTOR: u64 = 8;
-const LAG_TRIES: usize = 3;
-/// The step of the situation `snapshot` during which the node falls behind.
+/// The step of `snapshot` and `long-absence` during which the node falls behind.
 const LAG_STEP: usize = 1;
 
 /// One run of a script.
@@ -118,9 +117,16 @@ impl Recorder<'_> {
             session.play(&self.setup.scripts[0])?;
             std::thread::sleep(SETTLING);
             let (quiet, dirs) = (Instant::now(), load_dirs()?);
+            let is_lag =
+                |it: &&Script| self.setup.is_built_in && [SNAPSHOT, LONG_ABSENCE].contains(&&*it.name);
+            let mut lags = Vec::from_iter(self.setup.scripts.iter().filter(is_lag).cloned());
             for script in &self.setup.scripts[1..] {
-                match self.setup.is_built_in && script.name == SNAPSHOT {
-                    true => session.transfer_snapshot(script, began + budget / 3, budget / 8)?,
+                match is_lag(&script) {
+                    true => session.transfer_snapshot(
+                        std::mem::take(&mut lags),
+                        began + budget / 3,
+                        budget / 5,
+                    )?,
                     false => session.play(script)?,
                 }
             }
@@ -266,12 +272,23 @@ impl<'a, 'b> Session<'a, 'b> {
         }
     }
 
-    /// Lets a node miss more and more writes, each time for at most `longest_lag`, until it gets a snapshot. No further
-    /// try begins after `until`.
-    fn transfer_snapshot(&mut self, script: &Script, until: Instant, longest_lag: Duration) -> Result<()> {
-        let (mut script, mut missed) = (script.clone(), 0);
-        script.steps[LAG_STEP].options.within = Some(Span(longest_lag));
-        for _ in 0..LAG_TRIES {
+    /// Lets a node miss more and more writes, each time for at most `longest_lag`, until it gets a snapshot. It plays
+    /// `scripts`, and then the last of them with more writes. No further try begins after `until`.
+    fn transfer_snapshot(
+        &mut self,
+        mut scripts: Vec<Script>,
+        until: Instant,
+        longest_lag: Duration,
+    ) -> Result<()> {
+        let (Some(mut longer), mut missed) = (scripts.last().cloned(), 0) else {
+            return Ok(());
+        };
+        let count = &mut longer.steps[LAG_STEP].options.count;
+        *count = count.map(|it| it * LAG_FACTOR);
+        scripts.push(longer);
+        for mut script in scripts {
+            SNAPSHOT.clone_into(&mut script.name);
+            script.steps[LAG_STEP].options.within = Some(Span(longest_lag));
             let (before, writes) = (self.load.acknowledged.len(), WriteLog::start(&self.player.lab()?));
             self.play(&script)?;
             let history = self.history()?;
@@ -289,8 +306,6 @@ impl<'a, 'b> Session<'a, 'b> {
             if episode.failure.is_some() || Instant::now() > until {
                 break;
             }
-            let count = &mut script.steps[LAG_STEP].options.count;
-            *count = count.map(|it| it * LAG_FACTOR);
         }
         self.load.notes.push(format!(
             "no snapshot transfer was seen after a node had missed about {missed} writes. If the store has them, lower \

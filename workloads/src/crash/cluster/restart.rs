@@ -56,6 +56,10 @@ pub(super) struct Restarter<'a> {
     oracle: Oracle<'a>,
     /// Whether the nodes that started first served without the late ones, in the last check.
     pub(super) served_early: bool,
+    /// The node whose exit failed the last check.
+    pub(super) exited: Option<usize>,
+    /// Whether a node may exit for lack of its peers.
+    pub(super) needs_peers: bool,
 }
 
 impl<'a> Restarter<'a> {
@@ -66,13 +70,17 @@ impl<'a> Restarter<'a> {
             config: &setup.config,
             oracle: Oracle::new(&setup.config)?,
             served_early: false,
+            exited: None,
+            needs_peers: true,
         })
     }
 
     /// Starts only the node of the scene. Returns how it exits, if it does so before it falls asleep.
     pub(super) fn screen(&mut self, state: &ClusterState<'_>) -> Result<Option<Violation>> {
         let node = state.scene.node;
-        self.restore(state, &[node])?;
+        let mut data = Vec::from_iter(state.data.iter().map(Image::emptied));
+        data[node] = state.data[node].clone();
+        self.restore(state.dirs, &data, &[node])?;
         let (deadline, mut idle) = (Instant::now() + state.limit(), 0);
         let exit = loop {
             std::thread::sleep(POLL);
@@ -99,10 +107,10 @@ impl<'a> Restarter<'a> {
         let scene = &state.scene;
         let present = Vec::from_iter((0..self.cluster.nodes()).filter(|it| scene.absent != Some(*it)));
         let early = Vec::from_iter(present.iter().copied().filter(|it| !scene.late.contains(it)));
-        self.restore(state, &early)?;
+        self.restore(state.dirs, &state.data, &early)?;
         self.oracle.expect(&scene.history)?;
         let (members, deadline) = (self.members(&early, scene), Instant::now() + state.limit());
-        self.served_early = false;
+        (self.served_early, self.exited) = (false, None);
         while !scene.late.is_empty() && !self.served_early && Instant::now() < deadline {
             if early.iter().any(|it| self.cluster.exit_of(*it).is_some()) {
                 break;
@@ -149,7 +157,8 @@ impl<'a> Restarter<'a> {
             for place in present {
                 if let Some(exit) = self.cluster.exit_of(*place) {
                     exits[*place] += 1;
-                    if exits[*place] >= EXITS && began.elapsed() > gathering {
+                    if exits[*place] >= EXITS && (!self.needs_peers || began.elapsed() > gathering) {
+                        self.exited = Some(*place);
                         return Ok(Some(exit_violation(exit)));
                     }
                     have_exited = true;
@@ -164,9 +173,9 @@ impl<'a> Restarter<'a> {
     }
 
     /// Gives all nodes their files, and starts those in `first`.
-    fn restore(&mut self, state: &ClusterState<'_>, first: &[usize]) -> Result<()> {
+    fn restore(&mut self, dirs: &[Image], data: &[Image], first: &[usize]) -> Result<()> {
         self.cluster
-            .start_on(self.handle, state.dirs, &state.data, Boot::Deferred, None)?;
+            .start_on(self.handle, dirs, data, Boot::Deferred, None)?;
         first.iter().try_for_each(|it| self.cluster.start_node(*it))
     }
 

@@ -9,7 +9,7 @@ use nemesis::{FaultKind, FaultSpec, Target};
 use crate::config::{ClusterName, Flag, RunSpec, Settings, is_in_scope, promises_recovery, workload};
 use crate::crash::args::CrashArgs;
 use crate::crash::saved::Saved;
-use crate::crash::system::lacks_key_values;
+use crate::crash::system::{lacks_key_values, operator_actions};
 use crate::system::scenario::{PREFIX, situations};
 use crate::system::{DriverKind, System};
 use crate::workload::{AnyWorkload, WRITE_ONCE, Weighed};
@@ -20,6 +20,7 @@ pub(crate) const NO_SCENARIO: &str = "none";
 pub(super) const LOAD: &str = "load";
 pub(super) const CATCH_UP: &str = "catch-up";
 pub(super) const SNAPSHOT: &str = "snapshot";
+pub(super) const LONG_ABSENCE: &str = "long-absence";
 
 pub(in crate::crash) struct Setup {
     /// The cluster and its load.
@@ -140,20 +141,21 @@ impl Setup {
     }
 
     fn add_built_in(&mut self) -> Result<()> {
-        if self.config.knows_leader() && self.config.promises_failover() {
-            self.add("election", None)?;
+        if self.config.promises_failover() {
+            self.add(
+                if self.config.knows_leader() {
+                    "election"
+                } else {
+                    "isolation"
+                },
+                None,
+            )?;
         }
-        for name in [SNAPSHOT, CATCH_UP, "restart"] {
+        for name in [SNAPSHOT, LONG_ABSENCE, CATCH_UP, "restart"] {
             self.add(name, None)?;
         }
-        let deployment = self.config.system.deployment.clone();
-        for name in deployment.faults.keys() {
-            let faults = deployment
-                .faults_named(name, self.config.nodes)
-                .unwrap_or_default();
-            if let Some(action) = faults.into_iter().find(|it| it.kind.action().is_some()) {
-                self.add("action", Some(action.kind))?;
-            }
+        for action in Vec::from_iter(operator_actions(&self.config.system, self.config.nodes)) {
+            self.add("action", Some(action))?;
         }
         // This comes last, because the recording of a node ends when its disk is wiped.
         if self.config.system.can_change_members() && self.config.nodes > 2 {
@@ -167,6 +169,11 @@ impl Setup {
         let system = &self.config.system;
         let script = situations()[name].script(name, &system.deployment, self.config.nodes);
         let mut script = script.map_err(|(_, why)| anyhow!("the situation {name}: {why}"))?;
+        if !self.config.knows_leader() {
+            let spared = script.steps.iter_mut().flat_map(|it| &mut it.options.not_at);
+            (spared.filter(|it| **it == Target::Leader))
+                .for_each(|it| *it = Target::Named(vec![super::name(0)]));
+        }
         if let Some(action) = action {
             script.name = format!("action {}", action.action().unwrap_or_default());
             script.steps.insert(0, Step::from(action));

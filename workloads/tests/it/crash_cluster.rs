@@ -1,0 +1,98 @@
+//! `workloads crash` on a cluster in its situations.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::program::folder;
+use crate::services::{expect, read};
+use crate::storms::{SYSTEM, store};
+
+/// Writes the Raft store with one change, and returns the start of a command that ends once a pass is possible.
+fn crash(dir: &Path, system: &str, change: (&str, &str)) -> String {
+    store(dir, system, change);
+    format!(
+        "crash --budget 10m --enough 30 --system {}/system.toml",
+        dir.display()
+    )
+}
+
+fn results(dir: &Path) -> Value {
+    serde_json::from_str(&read(dir, "crash.json")).unwrap()
+}
+
+fn situations(results: &Value) -> Vec<&str> {
+    let all = results["by_situation"].as_array().unwrap();
+    assert!(
+        all.iter().all(|it| it["states_together"].as_u64() > Some(0)),
+        "{results:#}"
+    );
+    all.iter().map(|it| it["situation"].as_str().unwrap()).collect()
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn correct_cluster_passes_in_each_situation_and_its_files_show_the_snapshot_transfer() {
+    let dir = folder();
+    let dir = dir.path();
+    expect(dir, &crash(dir, SYSTEM, ("", "")), 0);
+    let results = results(dir);
+    let situations = situations(&results);
+    for name in ["load", "election", "snapshot", "catch-up", "restart"] {
+        assert!(situations.contains(&name), "{name}: {results:#}");
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn node_that_cannot_start_between_two_calls_is_found_in_a_users_scenario_and_replays() {
+    let dir = folder();
+    let dir = dir.path();
+    let system = format!("{SYSTEM}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 250 }}]\n");
+    let leftover = (
+        "class Raft:\n",
+        "assert not os.path.exists('snapshot.new'), 'a snapshot is half saved'\n\n\nclass Raft:\n",
+    );
+    let out = expect(
+        dir,
+        &format!("{} --scenario busy", crash(dir, &system, leftover)),
+        1,
+    );
+    let results = results(dir);
+    let finding = &results["findings"][0];
+    let cause = finding["cause"].as_str().unwrap();
+    assert!(cause.contains("(create `snapshot.new`) and call"), "{out}");
+    assert!(cause.contains("(rename `snapshot` from snapshot.new)"), "{out}");
+    assert!(out.contains("a snapshot is half saved"), "{out}");
+    assert_eq!(finding["scene"]["situation"], "busy", "{out}");
+
+    let replay = format!("crash --replay {}", finding["folder"].as_str().unwrap());
+    expect(dir, &replay, 1);
+    store(dir, &system, ("", ""));
+    expect(dir, &replay, 0);
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn cluster_that_never_syncs_loses_an_acknowledged_write() {
+    let dir = folder();
+    let dir = dir.path();
+    let system = format!("{SYSTEM}\n[scenario.brief]\nsteps = [{{ await = 'write', count = 20 }}]\n");
+    let line = crash(dir, &system, ("        os.fsync(file)\n", ""));
+    let out = expect(dir, &format!("{line} --scenario brief"), 1);
+    assert!(out.contains("lost-write needs power-failure"), "{out}");
+}
+
+#[test]
+fn scenario_whose_states_cannot_be_restored_is_refused() {
+    let dir = folder();
+    let dir = dir.path();
+    let system =
+        format!("{SYSTEM}\n[scenario.outage]\nsteps = [{{ fault = 'power-failure' }}, {{ heal = 'all' }}]\n");
+    let out = expect(
+        dir,
+        &format!("{} --scenario outage", crash(dir, &system, ("", ""))),
+        254,
+    );
+    assert!(out.contains("remove this step"), "{out}");
+}
