@@ -5,7 +5,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::hold::{CallStep, FileCall, Side};
-use super::kind::FaultKind;
 use super::node::NodeId;
 use super::pattern::FilePattern;
 use super::target::Target;
@@ -161,14 +160,13 @@ impl Trigger {
         Target::Named(vec![NodeId::unchecked(OTHERS.to_owned())])
     }
 
-    /// A fault that provokes the event, for events that do not occur in a healthy cluster.
-    pub fn provoked_by(&self) -> Option<FaultKind> {
-        let target = match self.event {
-            Event::LeaderChange => Target::Leader,
-            Event::Rejoin | Event::Log { .. } => Target::One,
-            Event::Fsync { .. } | Event::Rename { .. } | Event::Exchange { .. } => return None,
-        };
-        Some(FaultKind::Kill { target })
+    /// The nodes whose kill provokes the event, for events that do not occur in a healthy cluster.
+    pub fn provoked_by(&self) -> Option<Target> {
+        match self.event {
+            Event::LeaderChange => Some(Target::Leader),
+            Event::Rejoin | Event::Log { .. } => Some(Target::One),
+            Event::Fsync { .. } | Event::Rename { .. } | Event::Exchange { .. } => None,
+        }
     }
 
     /// Checks that its fields are consistent.

@@ -200,9 +200,9 @@ impl FaultPlan {
     /// Adds, after each step with a trigger, the fault that provokes its event.
     pub(crate) fn add_provocations(&mut self) {
         let with_provocation = |step: FaultStep| {
-            let kind = step.fault.trigger.as_ref().and_then(Trigger::provoked_by);
-            let provocation = kind.map(|kind| FaultStep {
-                fault: kind.into(),
+            let target = step.fault.trigger.as_ref().and_then(Trigger::provoked_by);
+            let provocation = target.map(|target| FaultStep {
+                fault: FaultKind::Kill { target }.into(),
                 ..step.clone()
             });
             std::iter::once(step).chain(provocation)

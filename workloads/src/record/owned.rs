@@ -15,7 +15,10 @@ use regex_lite::Regex;
 /// A pattern for a file's name, and one for the start of its contents.
 const SIGNATURES: [(&str, &str); 18] = [
     (r"origin\.json", r#"\{"kind":"(run","stamp|bundle","system)":"#),
-    (r"test\.toml", r"system = .*\nworkload = .*\nnemesis = "),
+    (
+        r"test\.toml",
+        r"(version = \d+\n)?system = .*\nworkload = .*\nnemesis = ",
+    ),
     (r"(results|crash)\.json", r#"\{\s*"ordeal": ?\d"#),
     (r"trials\.jsonl", r#"\{"settings":\[.*"programs":\{"#),
     (r"(report|messages|hunt)\.html", PAGE),
@@ -51,10 +54,10 @@ const MARKS: [&str; 5] = [
 
 /// The paths of the other files and folders in a marked folder, except for [`TREES`].
 const PARTS: &str = r"(?x)
-    (history|responses)\.jsonl | (plan|workload|control|contrast|simulation|cluster|replay|untried-holds)\.json
+    (history|responses|recording)\.jsonl | (plan|workload|control|contrast|simulation|cluster|replay|untried-holds|kinds)\.json
     | (clients|commands|cleanup|watchdog)\.log | nemesis\.journal | control\.sock | cleanup\.sh | docker-compose\.yml
     | disks\.bin | traffic\.pcapng | calls\.txt | (redacted|arguments)\.list | (unchecked-|\.ordeal-)[\w.]+
-    | runs | plans | started(/\d+\.json)? | crash(/began|/share|/[^/]+-crash)? | replays
+    | runs | plans | started(/\d+\.json)? | crash(/began|/share|/[^/]+-crash(-bug-[^/]+)?)? | replays
     | reduced(/experiments\.jsonl|/(reduced|finding)\.json|/runs(/candidate[-\d]*\.json)?)?";
 /// The folders of a run in which files may have any name. A node's folder with another name has a `node.log`.
 const TREES: &str = r"n\d+|client|helper|workload|guest|findings|after-exec|control|2";

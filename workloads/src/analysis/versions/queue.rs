@@ -137,7 +137,7 @@ fn misses<'d, 'a>(
 
 #[cfg(test)]
 mod tests {
-    use checker::generate::{Bug, CollectionKind, CollectionSimulation, Simulation};
+    use checker::generate::{Bug, CollectionKind, CollectionSimulation, Simulation, Values};
 
     use super::*;
     use crate::analysis::versions::keys;
@@ -146,6 +146,7 @@ mod tests {
     fn an_element_is_missed_as_by_a_full_pass_and_has_few_reads() {
         let mut simulation = Simulation::default();
         (simulation.operations, simulation.bug) = (2000, Bug::LostUpdates(0.1));
+        simulation.values = Values::Distinct;
         let history = CollectionSimulation::new(CollectionKind::Queue, simulation)
             .history()
             .unwrap();

@@ -242,7 +242,7 @@ fn first_tries_reach_every_feature_and_operator_action() {
         "lagging watch 3",
         "tears list-append 1",
         "stragglers mix 5",
-        "interruptions write-once 3",
+        "calls write-once 3",
     ] {
         assert!(tried.contains(wanted), "{wanted}: {tried:?}");
     }
@@ -1314,7 +1314,7 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
         let waited = events(std::slice::from_ref(entry));
         let executed = entry.executed.as_mut().expect("it ran");
         for event in waited {
-            let outcome = if event == "rename" {
+            let outcome = if event == "rejoin" {
                 &mut executed.unfired
             } else {
                 &mut executed.fired
@@ -1323,9 +1323,9 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
         }
     });
     let waiting = |event| past.chunks(1).filter(|run| events(run).contains(event)).count();
-    assert_eq!([waiting("log"), waiting("rename")], [0, 1]);
-    assert!(waiting("fsync") > 2);
-    assert!(untested(&hunt, &past).contains("triggers on log, rename"));
+    assert_eq!([waiting("log"), waiting("rejoin")], [0, 1]);
+    assert!(waiting("leader-change") > 2);
+    assert!(untested(&hunt, &past).contains("triggers on log, rejoin"));
 }
 
 #[test]

@@ -219,8 +219,8 @@ impl<'a> ClusterExplorer<'a> {
                 .states(&choices)
                 .chain(Round::SomeTears.states(&choices))
                 .collect(),
-            _ if is_alone => likeliest.collect(),
-            _ => Vec::from_iter(likeliest.last()),
+            Losses::Everything => vec![likeliest.last().unwrap_or_default()],
+            _ => likeliest.collect(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Chooses the crash points of a cluster, and the order in which they are checked: the rarest first.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::Path;
 
 use anyhow::Result;
@@ -30,6 +30,8 @@ pub(super) enum Losses {
     Likeliest,
     /// Those in which one file is lost or torn.
     Single,
+    /// The one in which every node loses all that it may.
+    Everything,
 }
 
 /// A place in [`Order::sites`], and the states to check there.
@@ -50,6 +52,8 @@ pub(super) struct Site {
     changes_names: bool,
     /// Whether some node lags, so that fewer nodes have the latest writes.
     is_degraded: bool,
+    /// Whether a write was acknowledged before the next call.
+    is_acknowledged: bool,
 }
 
 impl Site {
@@ -124,16 +128,22 @@ impl Order {
         for place in places {
             let site = &sites[place];
             let rank = (counts.rank(site, false), !site.changes_names, site.rarity);
-            together.extend([Losses::Nothing, Losses::Likeliest].map(|losses| (rank, (place, losses))));
+            together.extend([Losses::Nothing, Losses::Everything].map(|losses| (rank, (place, losses))));
         }
         alone.sort_by_key(|(rank, _)| *rank);
         together.sort_by_key(|(rank, _)| *rank);
-        // A pass requires a check of the whole cluster in each situation.
-        let mut situations = BTreeSet::new();
-        together.sort_by_cached_key(|(_, (place, _))| !situations.insert(&sites[*place].situation));
+        // A pass requires a power failure of the whole cluster in each situation, right after its last acknowledgement.
+        let mut latest = Vec::from_iter(sites.iter().enumerate());
+        latest.sort_by_key(|(_, it)| (it.is_acknowledged, it.point));
+        let required = BTreeMap::from_iter(latest.into_iter().map(|(place, it)| (&it.situation, place)));
+        let required = Vec::from_iter(required.into_values().map(|place| (place, Losses::Everything)));
+        let others = together
+            .into_iter()
+            .map(|(_, task)| task)
+            .filter(|it| !required.contains(it));
         Self {
             alone: alone.into_iter().map(|(_, task)| task).collect(),
-            together: together.into_iter().map(|(_, task)| task).collect(),
+            together: required.iter().copied().chain(others).collect(),
             sites,
             points,
             earlier,
@@ -211,6 +221,7 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
                 ),
                 rarity,
                 changes_names: changes_names(shape),
+                is_acknowledged: timeline.is_acknowledged(*point),
                 is_degraded: streams.iter().any(lags),
             }));
         }
@@ -233,6 +244,7 @@ mod tests {
             rarity,
             changes_names: false,
             is_degraded: point == 7,
+            is_acknowledged: point < 50,
         };
         let ordinary = (1..100).map(|point| site(point, ["load", "snapshot"][point % 2], "ordinary", 99));
         ordinary
@@ -250,8 +262,13 @@ mod tests {
         let order = Order::of(recorded(), 1, Counts::default());
         assert_eq!(first_points(&order, &order.alone, 2), [100, 7]);
         assert_eq!(order.points.representatives, [100]);
-        let together = first_points(&order, &order.together, 3);
-        assert_eq!([together[0], together[1] % 2, together[2]], [100, 0, 7]);
+        let required = Vec::from_iter(
+            order.together[..2]
+                .iter()
+                .map(|it| (order.sites[it.0].point, it.1)),
+        );
+        assert_eq!(required, [48, 49].map(|point| (point, Losses::Everything)));
+        assert_eq!(first_points(&order, &order.together, 2), [100, 7]);
     }
 
     #[test]

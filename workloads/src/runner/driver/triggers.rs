@@ -90,7 +90,8 @@ impl Driver<'_> {
         let mut stage = Stage::seeded(number);
         let arm = Verb::Arm(Point::Event(trigger.clone().into()));
         let problem = self.perform(&mut stage, &arm.into()).await.err();
-        let provocation = (trigger.provoked_by()).filter(|_| self.pacing.is_paced() && problem.is_none());
+        let provocation = trigger.provoked_by().map(|target| FaultKind::Kill { target });
+        let provocation = provocation.filter(|_| self.pacing.is_paced() && problem.is_none());
         let least = if matches!(trigger.event, Event::Log { .. }) {
             LONG_ABSENCE
         } else {

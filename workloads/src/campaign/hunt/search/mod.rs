@@ -107,7 +107,7 @@ impl<'a> Search<'a> {
         let costs = queue.iter().filter(|it| it.is_owed()).map(|it| it.cost);
         let shared = costs.clone().sum::<Duration>() / (self.running + 1);
         let needed = shared.max(costs.max().unwrap_or_default());
-        let is_hopeless = self.args.budget.is_some() && shared > self.left.mul_f64(RESERVE);
+        let is_hopeless = self.args.budget.is_some() && shared.div_f64(RESERVE) > self.left;
         needed.mul_f64(RESERVE) >= self.left && !is_hopeless
     }
 
