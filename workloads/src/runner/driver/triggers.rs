@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nemesis::fault::script::{Point, Verb};
 use nemesis::fault::{Event, Outcome, Trigger};
-use nemesis::{FaultSpec, Span};
+use nemesis::{FaultKind, FaultSpec, Span};
 
 use super::Driver;
 use super::interpreter::{ALL, Stage, runs_in_background};
