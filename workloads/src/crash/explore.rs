@@ -11,12 +11,12 @@ use nemesis::disk::{Deviation, Trace};
 use parking_lot::{Mutex, RwLock};
 
 use super::cause::{Cause, Group, Trigger};
-use super::cluster::Coverage;
 use super::findings::FailureGroup;
 use super::names::pattern;
 use super::points::{Points, kind};
 use super::postponed::Postponed;
 use super::rounds::{self, COUNTLESS, Round};
+use super::scene::Coverage;
 use super::sites::RECOVERY;
 use super::subject::{Attempt, Profile, Tester};
 use super::timeline::{Disks, Loss, Timeline};

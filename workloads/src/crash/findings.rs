@@ -9,9 +9,9 @@ use nemesis::disk::{Image, Trace};
 use nemesis::fault::FilePattern;
 
 use super::cause::{Cause, describe};
-use super::cluster::Scene;
 use super::names::{RandomNames, common, pattern};
 use super::recording::Recording;
+use super::scene::Scene;
 use super::stacks::Stacks;
 use super::timeline::Timeline;
 use super::workload::{Symptom, Violation};

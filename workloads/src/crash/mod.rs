@@ -29,6 +29,7 @@ mod recording;
 mod results;
 mod rounds;
 mod saved;
+mod scene;
 mod second;
 mod sites;
 mod stacks;
@@ -60,7 +61,8 @@ use crate::record::system_files::{missing_paths, with_packed_scripts};
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
 pub(crate) use args::CrashArgs;
-pub(crate) use cluster::{Coverage, NO_SCENARIO};
+pub(crate) use cluster::NO_SCENARIO;
+use cluster::Setup;
 use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
 use explore::{Explored, Explorer, LOG_LINES, Plan};
@@ -70,6 +72,7 @@ use names::RandomNames;
 use points::Points;
 pub(crate) use results::{FindingResult, RESULTS, Summary, Verdict, findings};
 use saved::{Saved, Source};
+pub(crate) use scene::Coverage;
 use second::SecondFailures;
 use stacks::Tracer;
 use subject::{Attempt, Place, Profile, Rerun, Subject, Tester};
@@ -85,7 +88,9 @@ const STACK: usize = 8 << 20;
 /// An exploration or a replay whose settings are valid.
 pub(crate) struct Crash {
     args: CrashArgs,
-    subject: Box<dyn Subject>,
+    subject: Arc<dyn Subject>,
+    /// The same subject and its scripts, if it is a cluster that is recorded in its situations.
+    cluster: Option<(Arc<SystemSubject>, Setup)>,
     source: Source,
     profile: Profile,
     /// The finding to replay, and its folder.
@@ -113,13 +118,26 @@ impl Crash {
             let programs = commands.as_ref().map_or(system, |commands| &commands.check);
             origin::confirm_programs(folder, programs, args.run_program)?;
         }
-        let (source, subject): (_, Box<dyn Subject>) = if let Some(commands) = commands {
+        let (source, subject, cluster): (_, Arc<dyn Subject>, _) = if let Some(commands) = commands {
             let subject = CommandSubject::new(commands.clone(), args.disk.unwrap_or_default());
-            (commands.into(), Box::new(subject))
+            (commands.into(), Arc::new(subject), None)
         } else {
-            let replayed = saved.as_ref().map(|(saved, _)| saved);
-            let subject = SystemSubject::new(&args, system.as_deref().unwrap_or("kvnode"), replayed)?;
-            (subject.source.clone(), Box::new(subject))
+            let (saved, typed) = (
+                saved.as_ref().map(|(saved, _)| saved),
+                system.as_deref().unwrap_or("kvnode"),
+            );
+            let system = system::find(&args, typed)?;
+            let setup = Setup::new(&system, &args, saved)?;
+            let (replayed, nodes) = (
+                saved.map(|it| &it.source),
+                setup.as_ref().map(|it| it.config.nodes),
+            );
+            let subject = Arc::new(SystemSubject::new(&args, (typed, system), replayed, nodes)?);
+            (
+                subject.source.clone(),
+                subject.clone(),
+                setup.map(|it| (subject, it)),
+            )
         };
         let mut profile = subject.profile();
         profile.known_bugs.extend(args.known_bug.iter().cloned());
@@ -128,6 +146,7 @@ impl Crash {
         Ok(Self {
             args,
             subject,
+            cluster,
             source,
             profile,
             saved,
@@ -142,7 +161,7 @@ impl Crash {
 
     /// Whether it records a cluster in its situations.
     pub(crate) fn has_situations(&self) -> bool {
-        self.subject.as_cluster().is_some()
+        self.cluster.is_some()
     }
 
     /// A digest of the programs and files that it tests, wherever they are.
@@ -175,7 +194,7 @@ impl Crash {
                 let name = format!("{}-crash{bug}", self.profile.name);
                 let dir = RunDir::create(&self.args.store, &name, jiff::Timestamp::now())?;
                 nemesis::say!("{name}: seed {}, {}", self.args.seed, dir.path().display());
-                let grade = match self.subject.as_cluster() {
+                let grade = match &self.cluster {
                     Some((subject, setup)) => self.explore_cluster(subject, setup, (&dir, &handle)),
                     None => self.explore(&dir, &handle),
                 };
@@ -515,7 +534,7 @@ impl Crash {
             )?,
         };
         nemesis::say!("replaying on {}: {}", self.profile.name, saved.cause);
-        let tested = on_thread(|| match self.subject.as_cluster() {
+        let tested = on_thread(|| match &self.cluster {
             Some((subject, setup)) => cluster::replay(subject, setup, (saved, folder), (&dir, handle)),
             None => {
                 let mut tester = self.subject.tester(&dir, handle)?;

@@ -11,11 +11,11 @@ use nemesis::disk::{Rules, Trace};
 use serde::{Deserialize, Serialize};
 
 use super::cause::LostFile;
-use super::cluster::{Coverage, Scene};
 use super::explore::{Explored, Plan};
 use super::findings::FailureGroup;
 use super::names::pattern;
 use super::rounds::COUNTLESS;
+use super::scene::{Coverage, Scene};
 use super::subject::Subject;
 use super::workload::Symptom;
 use crate::finding::{Finding, Signature, unseen};

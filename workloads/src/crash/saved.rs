@@ -9,11 +9,11 @@ use nemesis::disk::Image;
 use nemesis::{NodeId, Span};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::Scene;
 use super::command::{self, Commands};
 use super::findings::FailureGroup;
 use super::page;
 use super::recording::CrashState;
+use super::scene::Scene;
 use super::subject::{Attempt, Tester};
 use super::timeline::Timeline;
 use super::workload::{Past, Violation};

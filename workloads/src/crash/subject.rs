@@ -11,11 +11,9 @@ use nemesis::backend::lab::LabHandle;
 use nemesis::disk::{Image, Rules, Trace};
 use parking_lot::Mutex;
 
-use super::cluster::Setup;
 use super::injection::Injection;
 use super::recording::{CrashState, Recording};
 use super::stacks::Tracer;
-use super::system::SystemSubject;
 use super::timeline::Timeline;
 use super::workload::Violation;
 use crate::finding::KnownBug;
@@ -53,11 +51,6 @@ pub(super) struct Rerun {
 
 pub(super) trait Subject: Sync {
     fn profile(&self) -> Profile;
-
-    /// The store and its settings, if it is a cluster that is recorded in its situations.
-    fn as_cluster(&self) -> Option<(&SystemSubject, &Setup)> {
-        None
-    }
 
     /// Whether the states before the first acknowledged write cannot be tested.
     fn skips_creation(&self) -> bool {

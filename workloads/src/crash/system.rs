@@ -13,14 +13,13 @@ use nemesis::disk::Trace;
 use parking_lot::Mutex;
 
 use super::args::CrashArgs;
-use super::cluster::Setup;
 use super::exercise::Exercise;
 use super::injection::Injection;
 use super::key_value::KeyValue;
 use super::own::Own;
 use super::record::{Size, record, record_with};
 use super::recording::{CrashState, Recording};
-use super::saved::{Saved, SavedWorkload, Source};
+use super::saved::{SavedWorkload, Source};
 use super::store::{Recovery, Store};
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
 use super::timeline::Timeline;
@@ -45,7 +44,6 @@ const REPEATED_GROWTH_SHARE: u32 = 60;
 pub(super) struct SystemSubject {
     pub(super) source: Source,
     system: System,
-    cluster: Option<Setup>,
     /// The operator actions whose calls get disk errors too.
     actions: Vec<String>,
     workload: Box<dyn Workload>,
@@ -86,6 +84,15 @@ pub(super) fn lacks_key_values(system: &System) -> Option<String> {
     missing.map(|f| format!("`crash` needs the operation `{f}`, which the file of system {name} lacks"))
 }
 
+/// Reads a system file, with the changes that the flags make to it.
+pub(super) fn find(args: &CrashArgs, typed: &str) -> Result<System> {
+    let mut system = System::find(typed)?;
+    system.require_command()?;
+    system.defaults.disk = args.disk.unwrap_or(system.defaults.disk);
+    system.scope.except.extend_from_slice(&args.except);
+    Ok(system)
+}
+
 /// The operator actions of the system file that `[scope]` allows.
 pub(super) fn operator_actions(system: &System, nodes: usize) -> impl Iterator<Item = FaultKind> {
     let deployment = &system.deployment;
@@ -99,16 +106,16 @@ pub(super) fn operator_actions(system: &System, nodes: usize) -> impl Iterator<I
 }
 
 impl SystemSubject {
-    /// `typed` is the value of `--system`, and `saved` the finding to replay.
-    pub(super) fn new(args: &CrashArgs, typed: &str, saved: Option<&Saved>) -> Result<Self> {
-        let replayed = saved.map(|saved| &saved.source);
+    /// `typed` is the value of `--system`, and `replayed` the source of the finding to replay. `cluster` is the number
+    /// of nodes, if they are recorded in their situations.
+    pub(super) fn new(
+        args: &CrashArgs,
+        (typed, system): (&str, System),
+        replayed: Option<&Source>,
+        cluster: Option<usize>,
+    ) -> Result<Self> {
         let writes = args.writes.map(|writes| writes as usize);
-        let mut system = System::find(typed)?;
-        system.require_command()?;
-        system.defaults.disk = args.disk.unwrap_or(system.defaults.disk);
-        system.scope.except.extend_from_slice(&args.except);
-        let cluster = Setup::new(&system, args, saved)?;
-        if let (None, Some(why)) = (&cluster, unsupported(&system)) {
+        if let (None, Some(why)) = (cluster, unsupported(&system)) {
             bail!(why);
         }
         let variant = typed
@@ -129,7 +136,7 @@ impl SystemSubject {
             .min();
         let nodes = replayed
             .map(|saved| saved.nodes)
-            .or(cluster.as_ref().map(|it| it.config.nodes))
+            .or(cluster)
             .or(args.nodes.map(usize::from))
             .or(fewest)
             .unwrap_or(1);
@@ -201,7 +208,6 @@ impl SystemSubject {
                     .filter_map(|it| it.action().filter(|_| args.errors).map(str::to_owned)),
             ),
             system,
-            cluster,
             workload,
             seed: args.seed,
             writes,
@@ -259,10 +265,6 @@ impl SystemSubject {
 }
 
 impl Subject for SystemSubject {
-    fn as_cluster(&self) -> Option<(&SystemSubject, &Setup)> {
-        Some((self, self.cluster.as_ref()?))
-    }
-
     fn profile(&self) -> Profile {
         let system = &self.system;
         Profile {

@@ -8,7 +8,7 @@ use nemesis::plan::{FaultPlan, FaultStep};
 use serde::{Deserialize, Serialize};
 
 use super::executed::Executed;
-use super::load::Load;
+use super::load_spec::Load;
 use super::observe::Observation;
 use crate::campaign::{Trial, Verdict};
 use crate::config::schedule::STREAM;

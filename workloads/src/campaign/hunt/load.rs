@@ -1,18 +1,17 @@
 //! Chooses the load of a run: its rate, its clients and its mix of operations.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use serde::{Deserialize, Serialize};
 
 use super::experiment::Random;
+use super::load_spec::Load;
 use super::pace::Pace;
 use super::space::{Space, Supported};
 use super::timeline::log_uniform;
 use super::timeouts;
-use crate::config::{Flag, RunSpec, storm, text};
+use crate::config::{Flag, storm};
 use crate::generator::{Arrivals, KeyChoice};
 use crate::system::is_read;
 use crate::workload::{Reserved, Weighed};
@@ -128,78 +127,6 @@ pub(super) fn rate(
     let is_limited = !space.pins.omits(Flag::Rate) || config.simulation.is_some();
     let limit = if is_limited { config.rate } else { f64::INFINITY };
     (wanted * factor).min(pace.capacity * share).ceil().min(limit)
-}
-
-/// The fields of a run's spec that the search has chosen for its load.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case")]
-pub(super) struct Load {
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) rate: Option<f64>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) concurrency: Option<usize>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) keys: Option<usize>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) arrivals: Option<Arrivals>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) key_distribution: Option<KeyChoice>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) ops_per_key: Option<u32>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) timeout: Option<Duration>,
-    #[serde(with = "text", skip_serializing_if = "Vec::is_empty")]
-    pub(super) reserve: Vec<Reserved>,
-    #[serde(with = "text", skip_serializing_if = "Vec::is_empty")]
-    pub(super) weights: Vec<Weighed>,
-    #[serde(with = "text", skip_serializing_if = "Vec::is_empty")]
-    pub(super) param: Vec<(String, String)>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) check_gap: Option<Duration>,
-    #[serde(with = "text", skip_serializing_if = "Option::is_none")]
-    pub(super) quiet_period: Option<Duration>,
-}
-
-impl Load {
-    /// Sets the fields of `spec` that the user has left open.
-    pub(super) fn apply(&self, spec: &mut RunSpec) {
-        fn fill<T>(omitted: &mut BTreeSet<Flag>, flag: Flag, field: &mut T, value: Option<T>) {
-            if let Some(value) = value.filter(|_| omitted.remove(&flag)) {
-                *field = value;
-            }
-        }
-        let open = &mut spec.omitted;
-        // Phases, weights and reserved clients constrain each other, the rate and the number of clients.
-        if spec.phases.is_empty() {
-            fill(open, Flag::Rate, &mut spec.rate, self.rate);
-        }
-        if spec.reserve.is_empty() {
-            fill(open, Flag::Concurrency, &mut spec.concurrency, self.concurrency);
-        }
-        if spec.phases.is_empty() && spec.weights.is_empty() && spec.reserve.is_empty() {
-            (spec.weights, spec.reserve) = (self.weights.clone(), self.reserve.clone());
-        }
-        fill(open, Flag::Keys, &mut spec.keys, self.keys);
-        fill(open, Flag::Arrivals, &mut spec.arrivals, self.arrivals);
-        fill(
-            open,
-            Flag::KeyDistribution,
-            &mut spec.key_choice,
-            self.key_distribution,
-        );
-        fill(
-            open,
-            Flag::OpsPerKey,
-            &mut spec.operations_per_key,
-            self.ops_per_key,
-        );
-        fill(open, Flag::Timeout, &mut spec.timeout, self.timeout);
-        spec.check_gap = spec.check_gap.or(self.check_gap);
-        spec.quiet_period = spec.quiet_period.or(self.quiet_period);
-        if spec.param.is_empty() {
-            spec.param.clone_from(&self.param);
-        }
-    }
 }
 
 /// Returns a load at `pace.rate`. A repeated run passes `random` to vary it.

@@ -17,6 +17,7 @@ mod faults;
 mod functions;
 mod holds;
 mod load;
+mod load_spec;
 mod observe;
 mod pace;
 mod page;
@@ -534,9 +535,12 @@ impl RunningHunt<'_> {
         let left = hunt.args.budget().saturating_sub(self.elapsed());
         // The first run starts however short the budget is. Track that with a flag, because the run leaves no journal
         // entry if the deadline stops it while its cluster is starting.
-        let is_over = std::mem::replace(&mut self.has_started, true) && left.is_zero();
+        let is_first = !std::mem::replace(&mut self.has_started, true);
+        let is_over = !is_first && left.is_zero();
         let search = Search::new(&hunt.space, &hunt.args, past, left);
-        if running.iter().all(|it| matches!(it, Pending::Run(..)))
+        // The executor learns from a run how many clusters fit beside a turn.
+        if !is_first
+            && running.iter().all(|it| matches!(it, Pending::Run(..)))
             && let Some(turn) = self.crash_turn(&search)?
         {
             return Ok(Some(turn));

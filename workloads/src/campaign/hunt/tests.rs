@@ -1044,7 +1044,7 @@ fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
             let config = hunt
                 .configure(&entry.experiment, &plan, Duration::MAX)
                 .expect("valid");
-            let only_rate = load::Load {
+            let only_rate = load_spec::Load {
                 rate: Some(config.rate),
                 ..Default::default()
             };
@@ -1693,7 +1693,7 @@ fn load_keeps_the_form_that_released_journals_have() {
         "ops-per-key": "60", "param": "a=1;value_size=1024", "quiet-period": "1s", "rate": "0.5", "reserve": "9:get",
         "timeout": "5s", "weights": "get:2,set:4",
     });
-    let load: load::Load = serde_json::from_value(stored.clone()).expect("a load");
+    let load: load_spec::Load = serde_json::from_value(stored.clone()).expect("a load");
     assert_eq!(
         (load.rate, load.param.len(), load.weights.len()),
         (Some(0.5), 2, 2)

@@ -39,6 +39,7 @@ impl ClusterExplorer<'_> {
         if self.is_settled(suspicion) {
             return Ok(());
         }
+        let began = Instant::now();
         let needed = restarter.config.least_recovery_limit() * u32::from(suspicion.is_timeout());
         if self
             .plan
@@ -94,7 +95,7 @@ impl ClusterExplorer<'_> {
             group = killed;
         }
         let cause = self.cause(&group, |point, losses| fails(restarter, point, losses))?;
-        self.add(group, cause, suspicion);
+        self.add(group, cause, suspicion, began);
         Ok(())
     }
 
@@ -116,7 +117,7 @@ impl ClusterExplorer<'_> {
         (start + 1..=point).rfind(|it| timeline.calls[it - 1].0 == node)
     }
 
-    /// Whether this failure needs no further tests. One that belongs to a new finding is counted there.
+    /// Whether this failure needs no further tests. One that belongs to a finding is counted there.
     fn is_settled(&self, violation: &Violation) -> bool {
         let (progress, failure) = (&mut *self.progress.lock(), failure(violation));
         if let Some(place) = progress.confirmed.get(&failure) {
@@ -130,7 +131,8 @@ impl ClusterExplorer<'_> {
     }
 
     fn has_time(&self) -> bool {
-        let overtime = self.plan.deadline + (self.plan.deadline - self.plan.started).max(LEAST_OVERTIME);
+        let overtime = self.deadline(&self.progress.lock())
+            + (self.plan.deadline - self.plan.started).max(LEAST_OVERTIME);
         Instant::now() < self.plan.limit.map_or(overtime, |it| it.min(overtime))
             && !self.plan.interrupted.load(Relaxed)
     }
@@ -225,7 +227,7 @@ impl ClusterExplorer<'_> {
         }
     }
 
-    fn add(&self, confirmed: FailureGroup, mut cause: Cause, suspicion: &Violation) {
+    fn add(&self, confirmed: FailureGroup, mut cause: Cause, suspicion: &Violation, began: Instant) {
         let situation = confirmed.scene.as_ref().map_or("", |it| &it.situation);
         cause.sentence = format!("in the situation `{situation}`, {}", cause.sentence);
         let (violation, after) = (confirmed.violation, self.plan.started.elapsed());
@@ -248,11 +250,15 @@ impl ClusterExplorer<'_> {
             same.states += 1;
         } else {
             nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), group.cause.sentence);
-            // Each state of a known bug is diagnosed, since another bug may fail in the same way.
+            // Unless a node's last words identify a known bug, each of its states is diagnosed, since another bug may
+            // fail in the same way.
             let failures = [&violation, suspicion].map(|it| (failure(it), explored.findings.len()));
-            progress
-                .confirmed
-                .extend(failures.into_iter().filter(|_| group.known.is_empty()));
+            progress.confirmed.extend(
+                failures
+                    .into_iter()
+                    .filter(|it| group.known.is_empty() || it.0.1.is_some()),
+            );
+            progress.overtime += began.elapsed() * u32::from(group.known.is_empty());
             explored.findings.push(group);
         }
     }

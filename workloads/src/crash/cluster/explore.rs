@@ -1,6 +1,6 @@
 //! Checks the states of a cluster on several threads: most on one node alone, and some on the whole cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -43,7 +43,11 @@ pub(super) struct Progress {
     pub(super) explored: Explored,
     /// The sites at which a kill was checked, each with whether that was a task of one node.
     checked: Vec<(usize, bool)>,
-    /// The place of the new finding that each failure belongs to.
+    /// Each node that has lived on some files when it started alone, with their digest.
+    harmless: BTreeSet<(usize, u64)>,
+    /// The time that the diagnoses of new findings have taken. It does not count against the budget.
+    pub(super) overtime: Duration,
+    /// The place of the finding that each failure belongs to.
     pub(super) confirmed: BTreeMap<Failure, usize>,
     /// How often the whole cluster has recovered from a state on which one node alone failed in this way.
     pub(super) refuted: BTreeMap<Failure, usize>,
@@ -233,10 +237,21 @@ impl<'a> ClusterExplorer<'a> {
     ) -> Result<Option<Violation>> {
         let state = self.state(point, losses);
         let violation = match screens {
-            true => restarter.screen(&state)?,
+            true => self.screen(restarter, &state)?,
             false => restarter.check(&state, Patience::Brief)?,
         };
         Ok(violation.filter(|it| !self.is_excused(it, losses)))
+    }
+
+    /// Many points have the same files, such as those before and after a sync. A node that lives on them is started once.
+    fn screen(&self, restarter: &mut Restarter<'_>, state: &ClusterState<'_>) -> Result<Option<Violation>> {
+        let files = (state.scene.node, state.data[state.scene.node].digest());
+        if self.progress.lock().harmless.contains(&files) {
+            return Ok(None);
+        }
+        let violation = restarter.screen(state)?;
+        (self.progress.lock().harmless).extend(violation.is_none().then_some(files));
+        Ok(violation)
     }
 
     /// Whether `no_recovery` of `[scope]` allows this.
@@ -284,14 +299,20 @@ impl<'a> ClusterExplorer<'a> {
         }
     }
 
+    pub(super) fn deadline(&self, progress: &Progress) -> Instant {
+        let deadline = self.plan.deadline + progress.overtime;
+        self.plan.limit.map_or(deadline, |it| it.min(deadline))
+    }
+
     fn is_over(&self) -> bool {
         let progress = self.progress.lock();
         let has_enough =
             |enough| progress.explored.checked >= enough && self.unchecked(&progress.explored).is_empty();
-        Instant::now() > self.plan.deadline
+        let has_finding = progress.explored.findings.iter().any(|it| it.known.is_empty());
+        Instant::now() > self.deadline(&progress)
             || self.plan.interrupted.load(Relaxed)
             || self.plan.enough.is_some_and(has_enough)
-            || (self.plan.stops_at_finding || self.plan.enough.is_some()) && !progress.confirmed.is_empty()
+            || (self.plan.stops_at_finding || self.plan.enough.is_some()) && has_finding
     }
 
     /// What a pass still requires.
