@@ -49,7 +49,7 @@ pub(super) struct Rerun {
     pub(super) writes: usize,
 }
 
-pub(super) trait Subject: Sync {
+pub(super) trait Subject: Send + Sync {
     fn profile(&self) -> Profile;
 
     /// Whether the states before the first acknowledged write cannot be tested.

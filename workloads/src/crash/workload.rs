@@ -117,7 +117,7 @@ pub(super) struct CheckFailure {
 }
 
 /// A load and its oracle.
-pub(super) trait Workload: Sync {
+pub(super) trait Workload: Send + Sync {
     /// Takes the requests of `[exercise]`, which may be known only once the store runs.
     fn draw_from(&self, _sequences: crate::exercise::Sequences) {}
 
