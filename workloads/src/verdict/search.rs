@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Assessment, Grade};
+use super::{Assessment, DoubtKind, Grade};
 
 /// A search passes only if at least one in every `PASSES_OF` runs has passed.
 const PASSES_OF: usize = 3;
@@ -43,7 +43,7 @@ pub(crate) enum End {
 pub(crate) struct HuntRuns<'a> {
     /// Each run, with the families of the faults that took effect in it.
     pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
-    /// The findings of the crash states, and those of their doubts that prevent a pass.
+    /// The result of the crash states, if they had a turn.
     pub(crate) crash_stage: Option<&'a Assessment>,
     /// Whether it has faults to inject.
     pub(crate) has_faults: bool,
@@ -86,6 +86,11 @@ impl Conclusion {
     }
 }
 
+/// Whether the doubts about a turn of crash states keep a hunt from passing. Running out of time does not.
+pub(crate) fn prevents_pass(turn: &Assessment) -> bool {
+    turn.doubts().iter().any(|it| it.kind != DoubtKind::OutOfTime)
+}
+
 impl HuntRuns<'_> {
     pub(crate) fn conclude(&self) -> Conclusion {
         let first = |wanted| self.runs.iter().position(|(it, _)| *it == wanted);
@@ -108,7 +113,7 @@ impl HuntRuns<'_> {
             Conclusion::RuleOpen(run)
         } else if let Some(run) = first(Contribution::Bypassed) {
             Conclusion::Bypassed(run)
-        } else if self.crash_stage.is_some_and(|it| !it.doubts().is_empty()) {
+        } else if self.crash_stage.is_some_and(prevents_pass) {
             Conclusion::CrashStageInconclusive
         } else if is_all(Contribution::KnownBug) {
             Conclusion::OnlyKnownBugs

@@ -70,7 +70,7 @@ impl Mock {
         command
             .env("MOCK", dir)
             .env("MOCK_RUNNER", env!("CARGO_BIN_EXE_workloads"));
-        command.env("MOCK_VERSION", concat!(env!("CARGO_PKG_VERSION"), ", protocol 2"));
+        command.env("MOCK_VERSION", concat!(env!("CARGO_PKG_VERSION"), ", protocol 1"));
         command
     }
 

@@ -72,7 +72,7 @@ struct Running {
     /// The duration after which the run is overdue.
     patience: Duration,
     /// Whether this run's resource usage is representative of the other runs. This is false for a job with its own
-    /// results directory, such as a hunt's `crash` stage.
+    /// results directory, such as a hunt's turn of crash states.
     is_typical: bool,
     /// How many seconds after the run's start its load was first seen.
     load_began_s: Option<f64>,
@@ -134,8 +134,8 @@ impl<'a> Pool<'a> {
     /// Whether another run may start now.
     ///
     /// Once usage has been measured, a parallel pool always has room for one typical run, even if that exceeds the
-    /// width. A hunt's `crash` stage, which is not typical, gets a longer budget on the assumption that other runs
-    /// continue beside it. Without this exception, the stage would block all of them if the width fell to 1.
+    /// width. A hunt's turn of crash states, which is not typical, gets a longer budget on the assumption that other runs
+    /// continue beside it. Without this exception, the turn would block all of them if the width fell to 1.
     pub(crate) fn has_room(&self) -> bool {
         let is_measured = self.limit.is_parallel() && !self.used.is_empty();
         self.running.len() < self.width() || is_measured && !self.running.values().any(|it| it.is_typical)

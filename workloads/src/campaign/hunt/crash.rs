@@ -13,7 +13,8 @@ use crate::crash::{Coverage, Crash, FindingResult, Summary};
 use crate::record::folder::folders;
 use crate::record::owned;
 use crate::verdict::company::{Demands, Review};
-use crate::verdict::{Assessment, Doubt, DoubtKind, Grade};
+use crate::verdict::search::prevents_pass;
+use crate::verdict::{Assessment, DoubtKind, Grade};
 
 /// The turns get the hunt's budget divided by this. A turn counts half if other runs execute beside it.
 const SHARE: u32 = 5;
@@ -46,7 +47,6 @@ pub(super) struct CrashStage {
     began_s: f64,
     /// Why the turn is inconclusive, regardless of its findings.
     inconclusive: Option<String>,
-    /// Its findings, and those of its doubts that prevent a pass.
     #[serde(skip)]
     pub(super) assessment: Assessment,
 }
@@ -219,11 +219,6 @@ fn used(out: &Path) -> Duration {
     Duration::try_from_secs_f64(turns(out).iter().map(|it| it.used_s).sum()).unwrap_or_default()
 }
 
-/// Whether a hunt can pass despite this doubt. A cluster's situation may fail to come about, as a scenario's may.
-fn is_tolerated(doubt: &Doubt, is_cluster: bool) -> bool {
-    doubt.kind == DoubtKind::OutOfTime || is_cluster && doubt.kind == DoubtKind::SituationMissed
-}
-
 impl CrashStage {
     pub(super) fn turn_count(out: &Path) -> usize {
         turns(out).len()
@@ -243,7 +238,7 @@ impl CrashStage {
         };
         let demands = Demands {
             has_deadlines: stage.findings.iter().all(|it| it.may_be_slowness),
-            must_pass: !stage.assessment.doubts().is_empty(),
+            must_pass: prevents_pass(&stage.assessment),
             ..Demands::default()
         };
         match run.company.review(Some(&stage.assessment), demands) {
@@ -254,7 +249,11 @@ impl CrashStage {
 
     fn of(folder: &Path, summary: Summary) -> Self {
         let (whole, is_cluster) = (summary.assessment(), !summary.by_situation.is_empty());
-        let doubts = whole.doubts().iter().filter(|it| !is_tolerated(it, is_cluster));
+        // A cluster's situation may fail to come about, as a scenario's may.
+        let doubts = whole
+            .doubts()
+            .iter()
+            .filter(|it| !is_cluster || it.kind != DoubtKind::SituationMissed);
         let assessment = Assessment::new(whole.findings.clone(), doubts.cloned());
         Self {
             headline: summary.headline,
@@ -276,7 +275,7 @@ impl CrashStage {
         };
         let mut all = Vec::from_iter(turns(out).into_iter().map(of_turn));
         let worst = all.iter().position(|it| it.assessment.grade() == Grade::Fail);
-        let worst = worst.or_else(|| all.iter().position(|it| !it.assessment.doubts().is_empty()));
+        let worst = worst.or_else(|| all.iter().position(|it| prevents_pass(&it.assessment)));
         let mut stage = all.remove(worst.or(all.len().checked_sub(1))?);
         all.into_iter().for_each(|it| stage.add(it));
         Some(stage)

@@ -435,7 +435,7 @@ impl<'a> RunningHunt<'a> {
                 .bugs
                 .into_iter()
                 .filter(|bug| bug.known.is_none());
-            // The crash stage has made its own experiments.
+            // `crash` has made its own experiments.
             let is_open = |folder: &PathBuf| {
                 folder.starts_with(self.out.join("runs")) && Reduced::read(folder).is_none()
             };

@@ -525,7 +525,8 @@ fn crash_turn_prevents_a_pass_only_if_something_failed() {
         let out = tempfile::tempdir().expect("a folder");
         store_turn(&hunt, out.path(), &cluster_turn(&[kind.because("why")]));
         let stage = CrashStage::read(out.path()).expect("results");
-        assert_eq!(stage.assessment.doubts().is_empty(), may_pass, "{kind:?}");
+        let prevents_pass = crate::verdict::search::prevents_pass(&stage.assessment);
+        assert_eq!(prevents_pass, !may_pass, "{kind:?}");
     }
 }
 
