@@ -140,6 +140,12 @@ impl Crash {
             )
         };
         let mut profile = subject.profile();
+        if cluster
+            .as_ref()
+            .is_some_and(|(_, it)| !cluster::checks_data(&it.config))
+        {
+            "the cluster becomes ready".clone_into(&mut profile.promise);
+        }
         profile.known_bugs.extend(args.known_bug.iter().cloned());
         let actions = Vec::from_iter(profile.actions.iter().map(String::as_str));
         crate::finding::validate(&profile.known_bugs, &actions).map_err(anyhow::Error::msg)?;

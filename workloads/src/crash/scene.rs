@@ -13,6 +13,9 @@ pub(super) struct Scene {
     pub(super) late: Vec<usize>,
     /// The node that stays down, because its membership is changing.
     pub(super) absent: Option<usize>,
+    /// How many writes follow the recovery, so that the nodes create files again.
+    #[serde(default)]
+    pub(super) further_writes: usize,
     /// The lines of the history before the crash.
     #[serde(skip)]
     pub(super) history: Vec<u8>,

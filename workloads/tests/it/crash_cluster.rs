@@ -84,6 +84,39 @@ fn cluster_that_never_syncs_loses_an_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
+fn cluster_with_a_weak_consistency_model_is_recorded_too() {
+    let dir = folder();
+    let dir = dir.path();
+    let system =
+        format!("consistency = 'eventual'\n{SYSTEM}\n[scenario.brief]\nsteps = [{{ await = 'write' }}]\n");
+    expect(
+        dir,
+        &format!("{} --scenario brief", crash(dir, &system, ("", ""))),
+        0,
+    );
+    assert_eq!(situations(&results(dir)), ["load", "brief"]);
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn leftover_file_that_harms_only_the_next_snapshot_is_found() {
+    let dir = folder();
+    let dir = dir.path();
+    let system = format!("{SYSTEM}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 450 }}]\n");
+    let save = "    def replace(self, name, records):\n";
+    let exit = format!(
+        "{save}        if name == 'snapshot' and os.path.exists('snapshot.new'):\n            os._exit(3)\n"
+    );
+    let out = expect(
+        dir,
+        &format!("{} --scenario busy", crash(dir, &system, (save, &exit))),
+        1,
+    );
+    assert!(out.contains("(create `snapshot.new`) and call"), "{out}");
+}
+
+#[test]
 fn scenario_whose_states_cannot_be_restored_is_refused() {
     let dir = folder();
     let dir = dir.path();

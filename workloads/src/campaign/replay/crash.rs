@@ -17,6 +17,7 @@ use crate::record::origin;
 use crate::record::system_files::with_packed_scripts;
 use crate::verdict::absence::{Observation, Rate, Recurrence};
 use crate::verdict::situation::Situation;
+use crate::verdict::{Doubt, DoubtKind};
 
 /// A finding with this many failing states, and one for this many that were checked, did not depend on lucky timing.
 const FREQUENT: u64 = 10;
@@ -163,7 +164,8 @@ impl CrashReplay {
         let Some(now) = ran.folder.as_deref().map(Summary::read).transpose()?.flatten() else {
             return Ok((!left().is_zero()).then(|| (Recurrence::Broken(ran.last_words).into(), ran.folder)));
         };
-        if !now.kinds_unchecked.is_empty() {
+        let is_late = |it: &Doubt| it.kind == DoubtKind::OutOfTime;
+        if !now.kinds_unchecked.is_empty() || now.assessment().doubts().iter().any(is_late) {
             self.budget
                 .update(|it| Some(it.unwrap_or(0.0).max(2.0 * now.seconds)));
         }

@@ -7,6 +7,7 @@ use anyhow::Result;
 
 use super::explore::{ClusterExplorer, Failure};
 use super::name;
+use super::oracle::PROBES;
 use super::restart::{Patience, Restarter};
 use crate::crash::cause::{Cause, Trigger, describe};
 use crate::crash::explore::{LEAST_OVERTIME, LOG_LINES};
@@ -39,7 +40,7 @@ impl ClusterExplorer<'_> {
         if self.is_settled(suspicion) {
             return Ok(());
         }
-        let began = Instant::now();
+        let mut began = Instant::now();
         let needed = restarter.config.least_recovery_limit() * u32::from(suspicion.is_timeout());
         if self
             .plan
@@ -49,7 +50,13 @@ impl ClusterExplorer<'_> {
         {
             // A timeout among many clusters is more often a busy machine than a bug.
             let is_slow = suspicion.is_timeout() && self.test(restarter, (point, &losses), false)?.is_none();
-            self.progress.lock().explored.has_unreduced |= !is_slow;
+            let explored = &mut self.progress.lock().explored;
+            if !is_slow && !std::mem::replace(&mut explored.has_unreduced, true) {
+                explored.notes.push(format!(
+                    "not confirmed: after a crash at call {point}, {}",
+                    suspicion.text
+                ));
+            }
             return Ok(());
         }
         let Some(mut group) = self.confirm(restarter, point, &losses)? else {
@@ -61,14 +68,22 @@ impl ClusterExplorer<'_> {
             return Ok(());
         };
         let symptom = group.violation.symptom;
-        // A node that exits can be studied alone, which is quicker.
+        if let Some(why) = self.lacks_control(&group, restarter.config.concurrency) {
+            self.dismiss(&group, why, suspicion);
+            return Ok(());
+        }
+        // Waiting for a failure to go away can take a minute, and must leave time to find its cause.
+        self.progress.lock().overtime += std::mem::replace(&mut began, Instant::now()).elapsed();
+        // The cause is likely among the calls of a node that exits. Starting it alone is quicker, if that shows it too.
         let (mut point, mut losses, mut screens) = (point, losses, screens && symptom == suspicion.symptom);
-        if let Some(node) = restarter.exited.filter(|_| !screens && self.can_screen)
+        if let Some(node) = restarter.exited.filter(|_| !screens)
             && let Some(own) = self.last_point_of(node, point)
-            && let own_losses = Vec::from_iter(losses.iter().copied().filter(|it| it.node == node))
-            && self.test(restarter, (own, &own_losses), true)?.is_some()
         {
-            (point, losses, screens) = (own, own_losses, true);
+            let own_losses = Vec::from_iter(losses.iter().copied().filter(|it| it.node == node));
+            screens = self.can_screen && self.test(restarter, (own, &own_losses), true)?.is_some();
+            if screens || self.test(restarter, (own, &own_losses), false)?.is_some() {
+                (point, losses) = (own, own_losses);
+            }
         }
         let fails = |restarter: &mut Restarter<'_>, point, losses: &[Loss]| {
             let violation = self
@@ -183,12 +198,14 @@ impl ClusterExplorer<'_> {
                 .filter(is_own)
                 .take(REACH),
         );
+        let mut has_start = true;
         let trigger = if losses.iter().any(|it| it.is_torn()) {
             None
         } else if lost.is_some() && group.violation.symptom == Symptom::LostWrite {
             Some(Trigger::Acknowledgement(point))
         } else {
             let failing = failing_prefix(&before, |point| fails(point, losses))?;
+            has_start = failing < before.len();
             Some(Trigger::Call(before[..failing].last().copied().unwrap_or(point)))
         };
         let mut cause = Cause::new(timeline, &disks, losses.clone(), trigger);
@@ -202,13 +219,40 @@ impl ClusterExplorer<'_> {
                 Some(end) => format!("between {} and {}", call(cause.harmful_from), call(end)),
                 None => format!("after {}", call(cause.harmful_from)),
             };
-            cause.sentence = format!("recovery must cope with a crash of {} {window}", name(node));
+            cause.sentence = match has_start || cause.durable_at.is_some() {
+                true => format!("recovery must cope with a crash of {} {window}", name(node)),
+                false => format!(
+                    "a kill at any call near call {point} fails, so the store may have failed earlier, even without a crash"
+                ),
+            };
         }
         Ok(if self.has_time() {
             cause
         } else {
             group.cause.clone()
         })
+    }
+
+    /// A cluster that refuses a write may have done so without the crash, as under a quota. The recording is the
+    /// control: it must have gone on to acknowledge the writes that were in progress, and as many as the check sends.
+    fn lacks_control(&self, group: &FailureGroup, clients: usize) -> Option<&'static str> {
+        let acknowledged = &self.plan.timeline.acknowledged;
+        let later = acknowledged.len() - acknowledged.partition_point(|it| *it <= group.cause.point);
+        (group.violation.is_timeout() && later < clients + PROBES.len())
+            .then_some("the recording had hardly any acknowledged writes after that call either")
+    }
+
+    /// Makes the result unknown, and stops further tests of this failure.
+    fn dismiss(&self, group: &FailureGroup, why: &str, suspicion: &Violation) {
+        let (text, point, progress) = (
+            &group.violation.text,
+            group.cause.point,
+            &mut self.progress.lock(),
+        );
+        progress.explored.doubt = Some(format!(
+            "after a crash at call {point}, {text}. This is no finding, because {why}"
+        ));
+        progress.refuted.insert(failure(suspicion), REFUTATIONS);
     }
 
     /// Why a confirmed failure may not be one that the store has promised to survive.
@@ -234,15 +278,12 @@ impl ClusterExplorer<'_> {
         let mut group = FailureGroup::new(cause, violation.clone(), confirmed.images, confirmed.log, after);
         (group.scene, group.states) = (confirmed.scene, 1);
         group.note(&violation, &self.plan.profile.known_bugs);
+        if let Some(why) = self.doubt(&group) {
+            return self.dismiss(&group, why, suspicion);
+        }
         let progress = &mut *self.progress.lock();
         let explored = &mut progress.explored;
-        if let Some(why) = self.doubt(&group) {
-            let (text, point) = (violation.text, group.cause.point);
-            explored.doubt = Some(format!(
-                "after a crash at call {point}, {text}. This is no finding, because {why}"
-            ));
-            progress.refuted.insert(failure(suspicion), REFUTATIONS);
-        } else if let Some(same) = explored
+        if let Some(same) = explored
             .findings
             .iter_mut()
             .find(|it| it.signature == group.signature)

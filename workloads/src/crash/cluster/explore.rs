@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use parking_lot::Mutex;
 
-use super::oracle::checks_data;
+use super::oracle::{checks_data, is_linearizable};
 use super::order::{Losses, Order, Task};
 use super::record::ClusterRecord;
 use super::restart::{ClusterState, Patience, Restarter};
@@ -22,6 +22,11 @@ use crate::record::folder::RunDir;
 /// Each thread spends this many times as long on single nodes as on the whole cluster.
 const SCREENING_SHARE: u32 = 2;
 
+/// A recovered cluster gets as many writes as made each node create this many files in the recording. It gets none if
+/// that takes more than [`MOST_WRITES`].
+const CREATIONS: usize = 3;
+const MOST_WRITES: usize = 250;
+
 /// What the failures of one bug have in common: the symptom, and the words of a node's last error.
 pub(super) type Failure = (Symptom, Option<(String, String)>);
 
@@ -35,14 +40,17 @@ pub(super) struct ClusterExplorer<'a> {
     pub(super) can_screen: bool,
     /// Whether a bare majority of the nodes serves.
     can_delay: bool,
+    further_writes: usize,
     pub(super) progress: Mutex<Progress>,
 }
 
 #[derive(Default)]
 pub(super) struct Progress {
     pub(super) explored: Explored,
-    /// The sites at which a kill was checked, each with whether that was a task of one node.
+    /// The sites that were checked, each with whether that was a task of one node.
     checked: Vec<(usize, bool)>,
+    /// The tasks of the whole cluster that are done.
+    done: Vec<Task>,
     /// Each node that has lived on some files when it started alone, with their digest.
     harmless: BTreeSet<(usize, u64)>,
     /// The time that the diagnoses of new findings have taken. It does not count against the budget.
@@ -60,6 +68,13 @@ impl<'a> ClusterExplorer<'a> {
             points: order.sites.iter().filter(|it| it.situation == situation).count(),
             ..Coverage::default()
         };
+        let timeline = plan.timeline;
+        let creations = timeline
+            .calls
+            .iter()
+            .filter(|(_, call)| call.verb == "create")
+            .count();
+        let writes = CREATIONS * timeline.acknowledged.len() * timeline.nodes() / creations.max(1);
         let mut progress = Progress::default();
         progress.explored.by_situation = record.situations().into_iter().map(coverage).collect();
         Self {
@@ -69,6 +84,7 @@ impl<'a> ClusterExplorer<'a> {
             next: Default::default(),
             can_screen: false,
             can_delay: false,
+            further_writes: if writes <= MOST_WRITES { writes } else { 0 },
             progress: Mutex::new(progress),
         }
     }
@@ -99,8 +115,10 @@ impl<'a> ClusterExplorer<'a> {
     /// Starts the nodes on their states of a quiet moment, to see what a check can show. Returns whether they recover.
     fn calibrate(&mut self, restarter: &mut Restarter<'_>) -> Result<bool> {
         let config = restarter.config;
-        self.can_delay =
-            checks_data(config) && config.promises_failover() && config.system.deployment.roles.is_empty();
+        self.can_delay = checks_data(config)
+            && is_linearizable(config)
+            && config.promises_failover()
+            && config.system.deployment.roles.is_empty();
         let mut state = self.state(self.plan.timeline.point_of(self.record.quiet), &[]);
         let violation = restarter.check(&state, Patience::Full)?;
         self.can_delay &= restarter.served_early;
@@ -122,7 +140,11 @@ impl<'a> ClusterExplorer<'a> {
             ),
             (
                 !checks_data(config),
-                "not tested, because that needs `get` and `set` or a workload of your own, and durable writes: the data",
+                "not tested, because that needs `get` and `set` or a workload of your own: the data",
+            ),
+            (
+                config.system.replica.is_none() && config.system.state.is_none(),
+                "not tested, because that needs [replica] or [state]: whether the replicas agree",
             ),
             (
                 true,
@@ -182,7 +204,8 @@ impl<'a> ClusterExplorer<'a> {
             let mut progress = self.progress.lock();
             progress
                 .checked
-                .extend(state.is_empty().then_some((place, is_alone)));
+                .extend((state.is_empty() || !is_alone).then_some((place, is_alone)));
+            progress.done.extend((!is_alone).then_some((place, losses)));
             let explored = &mut progress.explored;
             let is_new = state.is_empty() && explored.points.insert(site.point);
             explored.checked += 1;
@@ -294,6 +317,7 @@ impl<'a> ClusterExplorer<'a> {
                 node: *node,
                 late,
                 absent: episode.absent,
+                further_writes: self.further_writes,
                 history: self.record.history_before(end).to_vec(),
             },
         }
@@ -306,8 +330,10 @@ impl<'a> ClusterExplorer<'a> {
 
     fn is_over(&self) -> bool {
         let progress = self.progress.lock();
-        let has_enough =
-            |enough| progress.explored.checked >= enough && self.unchecked(&progress.explored).is_empty();
+        let has_enough = |enough| {
+            progress.explored.checked >= enough
+                && self.unchecked(&progress.explored, &progress.done).is_empty()
+        };
         let has_finding = progress.explored.findings.iter().any(|it| it.known.is_empty());
         Instant::now() > self.deadline(&progress)
             || self.plan.interrupted.load(Relaxed)
@@ -316,7 +342,7 @@ impl<'a> ClusterExplorer<'a> {
     }
 
     /// What a pass still requires.
-    fn unchecked(&self, explored: &Explored) -> Vec<String> {
+    fn unchecked(&self, explored: &Explored, done: &[Task]) -> Vec<String> {
         let required = self
             .plan
             .points
@@ -333,16 +359,18 @@ impl<'a> ClusterExplorer<'a> {
                     .clone(),
             )
         });
-        let situations = explored
-            .by_situation
+        let situations = self
+            .order
+            .required
             .iter()
-            .filter(|it| it.points > 0 && it.states_together == 0);
-        let situations = situations.map(|it| {
-            format!(
-                "any call in the situation `{}`, on the whole cluster",
-                it.situation
-            )
-        });
+            .filter(|it| !done.contains(it))
+            .map(|(place, _)| {
+                let site = &self.order.sites[*place];
+                format!(
+                    "{} in the situation `{}`, on the whole cluster",
+                    site.shape, site.situation
+                )
+            });
         kinds.chain(situations).collect()
     }
 
@@ -350,6 +378,7 @@ impl<'a> ClusterExplorer<'a> {
         let Progress {
             mut explored,
             checked,
+            done,
             refuted,
             ..
         } = std::mem::take(&mut *self.progress.lock());
@@ -363,15 +392,15 @@ impl<'a> ClusterExplorer<'a> {
         });
         explored.doubt = explored.doubt.take().or(missed);
         explored.lacked_time = (self.record.unfinished.as_ref())
-            .map(|it| format!("there was no time for the situation `{it}`; increase --budget"));
+            .map(|it| format!("there was no time to finish the situation `{it}`; increase --budget"));
         if let Some(((_, Some((_, words))), _)) = refuted.iter().max_by_key(|(_, count)| **count) {
             explored.notes.push(format!(
                 "on some states a node exits when it starts alone, but the whole cluster recovered in those that were \
                  tried. It logged: {words}"
             ));
         }
-        explored.kinds_unchecked = self.unchecked(&explored);
-        explored.kinds = self.plan.points.representatives.len() + explored.by_situation.len();
+        explored.kinds_unchecked = self.unchecked(&explored, &done);
+        explored.kinds = self.plan.points.representatives.len() + self.order.required.len();
         explored.total = explored.checked + (self.order.sites.len() - explored.points.len()) as u64;
         Ok(explored)
     }

@@ -35,6 +35,7 @@ use super::{Crash, LEAST_RERUN, findings, on_thread, page, watch_signals};
 use crate::record::folder::{RunDir, write_whole};
 use crate::verdict::Grade;
 use explore::ClusterExplorer;
+pub(super) use oracle::checks_data;
 use order::Order;
 use record::{Episode, Recorder};
 use restart::{ClusterState, Patience, Restarter};

@@ -17,19 +17,17 @@ use crate::config::Settings;
 use crate::crash::workload::{Symptom, Violation};
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
-use crate::system::{Clients, Durability, Outcome};
+use crate::system::{Clients, Outcome};
 use crate::workload::{WRITE_ONCE, invocation_of};
 
 /// This many of the latest acknowledged writes are read, and as many of the older ones.
 const SAMPLE: usize = 20;
 /// The keys that are written before the late nodes start, and after.
-const PROBES: [&str; 2] = ["probe1", "probe2"];
+pub(super) const PROBES: [&str; 2] = ["probe1", "probe2"];
 /// How long a linearizable store may lack a write, although it has a later one. Another of its shards may have that.
 const GRACE: Duration = Duration::from_secs(1);
 /// How long the replicas get to reach the same index.
 const LEVELLING: Duration = Duration::from_millis(300);
-/// The final reads get process ids and indexes from here on, and times from as many milliseconds.
-const FINAL: u64 = 1 << 30;
 
 pub(super) struct Oracle<'a> {
     config: &'a Settings,
@@ -37,6 +35,8 @@ pub(super) struct Oracle<'a> {
     /// The program of a user's workload, once it has been needed.
     program: Option<Program>,
     history: Vec<u8>,
+    /// The greatest index, time and process in the history.
+    last: (u64, u64, u64),
     /// The reads that observe the state. With the built-in load, each has the value that it must return.
     reads: Vec<(Invocation, Value)>,
     /// Whether the last of the [`PROBES`] has been acknowledged.
@@ -44,9 +44,14 @@ pub(super) struct Oracle<'a> {
 }
 
 /// Whether the clients' data can be checked. If not, a cluster only has to become ready.
-pub(super) fn checks_data(config: &Settings) -> bool {
-    config.system.defaults.durability == Durability::Acknowledged
-        && (config.own.is_some() || config.workload.built_in() == Some(&WRITE_ONCE))
+pub(in crate::crash) fn checks_data(config: &Settings) -> bool {
+    config.own.is_some() || config.workload.built_in() == Some(&WRITE_ONCE)
+}
+
+/// Whether the system promises that a read shows every acknowledged write.
+pub(super) fn is_linearizable(config: &Settings) -> bool {
+    Consistency::named(config.system.defaults.consistency.as_deref())
+        .is_ok_and(|it| it == Consistency::Linearizable)
 }
 
 fn unavailable(why: &str) -> Violation {
@@ -65,6 +70,7 @@ impl<'a> Oracle<'a> {
                 .build()?,
             program: None,
             history: Vec::new(),
+            last: (0, 0, 0),
             reads: Vec::new(),
             has_written: false,
         })
@@ -72,10 +78,11 @@ impl<'a> Oracle<'a> {
 
     /// How long wrong data must last to be a failure. Where replicas or background work may lag, that is `limit`.
     pub(super) fn grace(&self, limit: Duration) -> Duration {
-        let consistency = Consistency::named(self.config.consistency.as_deref());
-        let is_immediate =
-            self.config.own.is_none() && consistency.is_ok_and(|it| it == Consistency::Linearizable);
-        if is_immediate { GRACE } else { limit }
+        if self.config.own.is_none() && is_linearizable(self.config) {
+            GRACE
+        } else {
+            limit
+        }
     }
 
     /// Prepares for a cluster that has crashed after `lines`.
@@ -87,6 +94,15 @@ impl<'a> Oracle<'a> {
         let history = History::read(lines, None, &Default::default())?;
         let key = |key: Option<Value>| Some(key?.as_str()?.to_owned());
         if let Some(own) = &self.config.own {
+            let times = history
+                .operations()
+                .map(|it| it.completed_at().unwrap_or(it.invoked_at()));
+            let time = times
+                .chain(history.nemesis_events().iter().map(|it| it.time))
+                .max();
+            let process = history.operations().map(|it| it.process().0).max();
+            let events = lines.split(|byte| *byte == b'\n').count();
+            self.last = (events as u64, time.map_or(0, |it| it.0), process.unwrap_or(0));
             let keys = BTreeSet::from_iter(history.operations().filter_map(|it| key(it.key())));
             let program = self.program.take().map_or_else(|| own.command.start(), Ok)?;
             let reads = self
@@ -122,6 +138,13 @@ impl<'a> Oracle<'a> {
             (Some(_), Some((read, _))) => self.send_to_any(client, members, read).is_ok(),
             _ => self.send_to_any(client, members, &probe(0)).is_ok(),
         }
+    }
+
+    /// Sends up to `count` more writes of the built-in load. The store may refuse them.
+    pub(super) fn write_more(&self, client: &Client, members: &[Member], count: usize) {
+        let write = |number| Invocation::new("set", format!("more{number}"), Value::Int(1));
+        let count = count * usize::from(self.config.own.is_none() && checks_data(self.config));
+        let _ = (0..count).try_for_each(|it| self.send_to_any(client, members, &write(it)).map(drop));
     }
 
     /// Checks once that `members` are ready, have all acknowledged writes, and agree.
@@ -183,7 +206,7 @@ impl<'a> Oracle<'a> {
     /// Sends the final operations of a user's workload, and has its program check them.
     fn check_rules(&mut self, client: &Client, members: &[Member]) -> Result<Option<Violation>> {
         let mut lines = self.history.clone();
-        for (number, (read, _)) in (0..).zip(&self.reads) {
+        for (number, (read, _)) in (1..).zip(&self.reads) {
             let found = match self.send_to_any(client, members, read) {
                 Ok(found) => found,
                 Err(why) => return Ok(Some(unavailable(&why))),
@@ -192,8 +215,9 @@ impl<'a> Oracle<'a> {
                 (0, EventKind::Invoke, read.value.clone()),
                 (1, EventKind::Ok, found),
             ] {
-                let (index, process) = (FINAL + 2 * number + half, ProcessId(FINAL + number));
-                let mut event = Event::new(index, Nanos(index * 1_000_000), process, kind, read.f, value);
+                let (step, (index, time, process)) = (2 * number + half, self.last);
+                let (time, process) = (Nanos(time + step * 1_000_000), ProcessId(process + number));
+                let mut event = Event::new(index + step, time, process, kind, read.f, value);
                 event.key = (!read.key.is_empty()).then(|| Value::from(read.key.as_str()));
                 event.other.insert(IS_FINAL.to_owned(), true.into());
                 serde_json::to_writer(&mut lines, &event)?;

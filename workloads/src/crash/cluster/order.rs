@@ -47,6 +47,8 @@ pub(super) struct Site {
     context: String,
     /// Its shape, and the rename or deletion before it.
     step: String,
+    /// If it creates or renames a file: its shape, and that of the call before it.
+    naming: Option<String>,
     /// How often that rarest call was made.
     rarity: usize,
     changes_names: bool,
@@ -88,6 +90,8 @@ pub(super) struct Order {
     /// The tasks for one node, and those for the whole cluster.
     pub(super) alone: Vec<Task>,
     pub(super) together: Vec<Task>,
+    /// The first tasks of the whole cluster, which a pass requires.
+    pub(super) required: Vec<Task>,
     /// What earlier explorations have checked.
     earlier: Counts,
 }
@@ -136,7 +140,20 @@ impl Order {
         let mut latest = Vec::from_iter(sites.iter().enumerate());
         latest.sort_by_key(|(_, it)| (it.is_acknowledged, it.point));
         let required = BTreeMap::from_iter(latest.into_iter().map(|(place, it)| (&it.situation, place)));
-        let required = Vec::from_iter(required.into_values().map(|place| (place, Losses::Everything)));
+        let mut required = Vec::from_iter(required.into_values().map(|place| (place, Losses::Everything)));
+        // It also requires a kill after each new file, which stays behind, and a power failure after each rename.
+        for (_, (place, losses)) in &together {
+            let site = &sites[*place];
+            let is_fitting = site.changes_names == (*losses == Losses::Everything);
+            let is_new = |naming: &String| counts.add(naming.clone()) == 0;
+            required.extend(
+                site.naming
+                    .as_ref()
+                    .filter(|_| is_fitting)
+                    .is_some_and(is_new)
+                    .then_some((*place, *losses)),
+            );
+        }
         let others = together
             .into_iter()
             .map(|(_, task)| task)
@@ -146,6 +163,7 @@ impl Order {
             together: required.iter().copied().chain(others).collect(),
             sites,
             points,
+            required: required.clone(),
             earlier,
         }
     }
@@ -163,6 +181,8 @@ impl Order {
         for (place, is_alone) in checked {
             counts.add(self.sites[*place].shape.clone());
             counts.rank(&self.sites[*place], *is_alone);
+            let naming = self.sites[*place].naming.clone().filter(|_| !is_alone);
+            naming.into_iter().for_each(|it| _ = counts.add(it));
         }
         counts
     }
@@ -210,19 +230,28 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
             let lags = |other: &Vec<(usize, String)>| {
                 other.partition_point(|it| it.0 < since) == other.partition_point(|it| it.0 <= *point)
             };
-            sites.extend((episode.absent != Some(node)).then(|| Site {
-                point: *point,
-                situation: episode.situation.clone(),
-                shape: shape.clone(),
-                context: format!("{shape} before {next}, {distance} after {}", window[distance]),
-                step: format!(
-                    "{shape} after {}",
-                    change.map_or("no change of names", |it| it.as_str())
-                ),
-                rarity,
-                changes_names: changes_names(shape),
-                is_acknowledged: timeline.is_acknowledged(*point),
-                is_degraded: streams.iter().any(lags),
+            sites.extend((episode.absent != Some(node)).then(|| {
+                Site {
+                    point: *point,
+                    situation: episode.situation.clone(),
+                    shape: shape.clone(),
+                    context: format!("{shape} before {next}, {distance} after {}", window[distance]),
+                    step: format!(
+                        "{shape} after {}",
+                        change.map_or("no change of names", |it| it.as_str())
+                    ),
+                    naming: match shape.split(' ').next() {
+                        Some("create") => Some(format!("{shape}, left behind")),
+                        Some("rename") => window
+                            .get(1)
+                            .map(|previous| format!("{shape}, right after {previous}")),
+                        _ => None,
+                    },
+                    rarity,
+                    changes_names: changes_names(shape),
+                    is_acknowledged: timeline.is_acknowledged(*point),
+                    is_degraded: streams.iter().any(lags),
+                }
             }));
         }
     }
@@ -241,6 +270,7 @@ mod tests {
             shape: "write `log`".to_owned(),
             context: context.to_owned(),
             step: format!("step of {context}"),
+            naming: None,
             rarity,
             changes_names: false,
             is_degraded: point == 7,

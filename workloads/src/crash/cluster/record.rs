@@ -308,8 +308,8 @@ impl<'a, 'b> Session<'a, 'b> {
             }
         }
         self.load.notes.push(format!(
-            "no snapshot transfer was seen after a node had missed about {missed} writes. If the store has them, lower \
-             its thresholds, set `snapshot_log`, or increase --budget"
+            "no snapshot transfer was seen after a node had missed about {missed} writes. If the store has them, set \
+             `snapshot_log`, lower its thresholds, or increase --budget"
         ));
         Ok(())
     }

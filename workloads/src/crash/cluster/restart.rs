@@ -18,6 +18,7 @@ use crate::crash::system::SystemSubject;
 use crate::crash::workload::{CheckFailure, Symptom, Violation};
 use crate::runner::exit_log::ExitLog;
 
+const NO_START: &str = "does not open";
 const POLL: Duration = Duration::from_millis(30);
 /// A node has read its files once it is asleep at this many polls in a row.
 const IDLE_POLLS: u32 = 4;
@@ -89,7 +90,7 @@ impl<'a> Restarter<'a> {
             } else {
                 idle + 1
             };
-            let exit = self.cluster.exit_of(node).map(exit_violation);
+            let exit = self.cluster.exit_of(node).map(|it| exit_violation(NO_START, it));
             if exit.is_some() || idle >= IDLE_POLLS || Instant::now() > deadline {
                 break exit;
             }
@@ -122,7 +123,22 @@ impl<'a> Restarter<'a> {
             .late
             .iter()
             .try_for_each(|it| self.cluster.start_node(*it))?;
-        let violation = self.await_recovery(state, &present, patience);
+        let mut violation = self.await_recovery(state, &present, patience);
+        if matches!(violation, Ok(None)) && scene.further_writes > 0 {
+            let members = self.members(&present, scene);
+            (self.oracle).write_more(&self.cluster.client, &members, scene.further_writes);
+            self.exited = present
+                .iter()
+                .copied()
+                .find(|it| self.cluster.exit_of(*it).is_some());
+            violation = match self.exited.and_then(|it| self.cluster.exit_of(it)) {
+                Some(exit) => Ok(Some(exit_violation(
+                    "opens, but fails under further writes",
+                    exit,
+                ))),
+                None => self.await_recovery(state, &present, patience),
+            };
+        }
         self.cluster.kill()?;
         violation
     }
@@ -159,7 +175,7 @@ impl<'a> Restarter<'a> {
                     exits[*place] += 1;
                     if exits[*place] >= EXITS && (!self.needs_peers || began.elapsed() > gathering) {
                         self.exited = Some(*place);
-                        return Ok(Some(exit_violation(exit)));
+                        return Ok(Some(exit_violation(NO_START, exit)));
                     }
                     have_exited = true;
                     self.cluster.start_node(*place)?;
@@ -192,9 +208,9 @@ impl<'a> Restarter<'a> {
     }
 }
 
-fn exit_violation((how, log): (String, &Path)) -> Violation {
+fn exit_violation(what: &str, (how, log): (String, &Path)) -> Violation {
     let line = ExitLog::read(log).and_then(ExitLog::line).unwrap_or_default();
-    let text = format!("the store does not open: {}", with_quote(how, log));
+    let text = format!("the store {what}: {}", with_quote(how, log));
     Violation {
         check: Some(CheckFailure {
             status: "exited".to_owned(),

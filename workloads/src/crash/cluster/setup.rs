@@ -11,7 +11,7 @@ use crate::crash::args::CrashArgs;
 use crate::crash::saved::Saved;
 use crate::crash::system::{lacks_key_values, operator_actions};
 use crate::system::scenario::{PREFIX, situations};
-use crate::system::{DriverKind, System};
+use crate::system::{DriverKind, Durability, System};
 use crate::workload::{AnyWorkload, WRITE_ONCE, Weighed};
 
 /// The value of `--scenario` that asks for the load of a single store.
@@ -40,6 +40,8 @@ fn obstacle(system: &System) -> Option<&'static str> {
         Some("the system file describes no cluster")
     } else if system.driver == DriverKind::StdinJson || !system.uses_disk() {
         Some("the nodes keep no files in {data}")
+    } else if system.defaults.durability != Durability::Acknowledged {
+        Some("`durability` is not \"acknowledged\"")
     } else if !is_in_scope(system, &outage) || !promises_recovery(system, &outage) {
         Some("[scope] does not promise recovery from `kill-all`")
     } else {
@@ -127,6 +129,8 @@ impl Setup {
             Some(name) => spec.give(Flag::Workload).workload = workload(&name).map_err(anyhow::Error::msg)?,
             None if has_keys => {
                 spec.give(Flag::Workload).workload = AnyWorkload::BuiltIn(&WRITE_ONCE);
+                // The recording gets no verdict, and this workload has no rules for the weaker models.
+                spec.consistency = Some("linearizable".to_owned());
                 spec.weights = Vec::from([("set", 9), ("get", 1)].map(|(f, weight)| Weighed {
                     f: f.to_owned(),
                     weight,

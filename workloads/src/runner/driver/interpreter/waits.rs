@@ -86,6 +86,9 @@ impl Driver<'_> {
             _ => self.await_event(stage, step, condition).await?,
         };
         let Some(nodes) = chosen else {
+            if self.is_cut_short(stage) {
+                return Err("the load ended first".to_owned());
+            }
             return Err(format!(
                 "it did not come in {:.1?}. If it takes longer, increase `within`",
                 self.now() - began
