@@ -275,7 +275,7 @@ impl Events {
                     self.trap_exchanges(&nodes, &servers, (command.as_ref(), trigger.nth), &tally)?;
             }
             _ if is_disk_call => {
-                watcher.latch = Some(self.stop_at_call(nodes, trigger.clone(), tally).await?)
+                watcher.latch = Some(self.stop_at_call(nodes, trigger.clone(), tally).await?);
             }
             event => bail!("the runner cannot observe the event {}", event.name()),
         }

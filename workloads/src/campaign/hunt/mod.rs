@@ -244,7 +244,7 @@ impl Hunt {
         );
         match (&experiment.faults, experiment.plan()) {
             (_, Some(steps)) => {
-                write_whole(spec.plan_file.insert(plan.to_owned()), steps.to_json().as_bytes())?
+                write_whole(spec.plan_file.insert(plan.to_owned()), steps.to_json().as_bytes())?;
             }
             // That workload has faults of its own.
             _ if is_exercise => {}

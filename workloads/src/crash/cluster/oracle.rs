@@ -162,7 +162,7 @@ impl<'a> Oracle<'a> {
         let violation = match &self.config.own {
             _ if !checks_data(self.config) => None,
             Some(_) => self.check_rules(client, members)?,
-            None => self.check_keys(client, members).err(),
+            None => self.check_keys(client, members),
         };
         Ok(violation.or_else(|| {
             let states = self
@@ -176,10 +176,11 @@ impl<'a> Oracle<'a> {
     }
 
     /// Reads each key through every node that serves it. A node counts only once it has a write from after the crash.
-    fn check_keys(&mut self, client: &Client, members: &[Member]) -> Result<(), Violation> {
+    fn check_keys(&mut self, client: &Client, members: &[Member]) -> Option<Violation> {
         if !self.has_written {
-            self.send_to_any(client, members, &probe(1))
-                .map_err(|why| unavailable(&why))?;
+            if let Err(why) = self.send_to_any(client, members, &probe(1)) {
+                return Some(unavailable(&why));
+            }
             self.has_written = true;
         }
         for (read, expected) in &self.reads {
@@ -189,18 +190,18 @@ impl<'a> Oracle<'a> {
                 match self.send(client, member, read) {
                     Ok(found) if found == *expected => is_served = true,
                     Ok(_) if read.key == PROBES[1] => {
-                        return Err(unavailable(&format!("node {node} does not catch up")));
+                        return Some(unavailable(&format!("node {node} does not catch up")));
                     }
-                    Ok(found) => return Err(wrong_value(&read.key, (&found, expected), member)),
-                    Err(error) if began.elapsed() >= self.config.timeout => return Err(unavailable(&error)),
+                    Ok(found) => return Some(wrong_value(&read.key, (&found, expected), member)),
+                    Err(error) if began.elapsed() >= self.config.timeout => return Some(unavailable(&error)),
                     Err(error) => last_error = error,
                 }
             }
             if !is_served {
-                return Err(unavailable(&last_error));
+                return Some(unavailable(&last_error));
             }
         }
-        Ok(())
+        None
     }
 
     /// Sends the final operations of a user's workload, and has its program check them.
