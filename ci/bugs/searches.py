@@ -1,5 +1,6 @@
 """Runs a hunt, a soak, `crash`, or single or simulated runs on one subject, and reads the result."""
 
+import hashlib
 import json
 import re
 import shutil
@@ -23,8 +24,14 @@ OVERTIME_S = 600
 STOP_S = 60
 # This file in a search's folder says that its hunt may have stopped at the first finding.
 STOPS_EARLY = "stops-early"
+# This one has the digest of the program, for each time that the search was started or resumed.
+BUILDS = "builds.txt"
 VERDICTS = {0: "valid", 1: "invalid", 2: "unknown"}
 INTERRUPTED = threading.Event()
+
+
+def digest(program: Path) -> str:
+    return hashlib.sha256(program.read_bytes()).hexdigest()
 
 
 @dataclass(frozen=True)
@@ -197,6 +204,8 @@ class Search:
             (self.folder / "done.json").unlink()
         try:
             if not self.is_done():
+                with open(self.folder / BUILDS, "a") as builds:
+                    print(digest(self.args.workloads), file=builds)
                 self.search()
             scored = [row for row in self.rows if row.causes is not None and not self.args.no_reduce]
             for it in filter(None, map(self.first_of, scored)):

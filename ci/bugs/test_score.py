@@ -339,6 +339,23 @@ class RealBugs(unittest.TestCase):
         self.assertNotIn(str(self.folder), text)
         self.assertEqual(self.run_with(FOUND, "--publish", page)[0], 254)
 
+    def test_a_suite_publishes_only_its_own_part_and_only_one_build(self):
+        page = self.folder / "page.md"
+        original = SCRIPT.parents[1].joinpath("docs/evidence.md").read_text()
+        page.write_text(original)
+        flags = ["--seeds", "1", "--publish", page]
+        self.run_with({}, *flags, row="", suite="raft")
+        before, _, rest = page.read_text().partition("`ci/score raft --publish` writes")
+        part, _, after = rest.partition("End of the written part")
+        self.assertRegex(part, r"found 0 of \d+\. Missed, or not run: `commit-old-term`.* Controls: 3 valid\.")
+        self.assertTrue(original.startswith(before) and original.endswith(after))
+
+        with open(self.folder / "workloads", "a") as program:
+            program.write("# another build\n")
+        code, output, calls = self.run_with({}, *flags, row="", suite="raft")
+        self.assertEqual((code, calls), (254, []), output)
+        self.assertIn("add --fresh", output)
+
     def test_held_out_names_only_rows_that_exist(self):
         table = tomllib.loads(SCRIPT.with_name("bugs").joinpath("rows.toml").read_text())
         self.assertLessEqual(set(table["held_out"]), set(table["row"]))
