@@ -14,6 +14,9 @@ use serde::Deserialize;
 
 use super::schema::Protos;
 
+/// The deepest nesting of `Any`. Each level holds a copy of the bytes within it.
+const MOST_NESTED: usize = 8;
+
 #[derive(Deserialize)]
 struct Request {
     /// The call's path, `/package.Service/Method`. `None` if the call's headers were sent before the capture began.
@@ -52,7 +55,8 @@ fn decode(pool: &DescriptorPool, request: &Request, bytes: &[u8]) -> Option<Stri
         .into_iter()
         .map(|it| DynamicMessage::decode(it, bytes));
     // A decoded message can be far larger than its bytes, so stop at the second one.
-    let [message] = &Vec::from_iter(decoded.flatten().filter(is_fully_declared).take(2))[..] else {
+    let [message] = &Vec::from_iter(decoded.flatten().filter(|it| is_fully_declared(it, 0)).take(2))[..]
+    else {
         return None;
     };
     let options = SerializeOptions::new()
@@ -85,21 +89,69 @@ fn candidates(pool: &DescriptorPool, request: &Request) -> Vec<MessageDescriptor
 }
 
 /// Whether the schema declares every field of `message`, at any depth. The JSON form would silently drop the others.
-fn is_fully_declared(message: &DynamicMessage) -> bool {
-    fn is_declared(value: &Value) -> bool {
+/// `nested` counts the messages of the type `Any` around this one.
+fn is_fully_declared(message: &DynamicMessage, nested: usize) -> bool {
+    fn is_declared(value: &Value, nested: usize) -> bool {
         match value {
-            Value::Message(inner) => is_fully_declared(inner),
-            Value::List(items) => items.iter().all(is_declared),
-            Value::Map(entries) => entries.values().all(is_declared),
+            Value::Message(inner) => is_fully_declared(inner, nested),
+            Value::List(items) => items.iter().all(|it| is_declared(it, nested)),
+            Value::Map(entries) => entries.values().all(|it| is_declared(it, nested)),
             _ => true,
         }
     }
-    message.unknown_fields().next().is_none() && message.fields().all(|(_, value)| is_declared(value))
+    if message.descriptor().full_name() == "google.protobuf.Any" {
+        return nested < MOST_NESTED && unpack(message).is_some_and(|it| is_fully_declared(&it, nested + 1));
+    }
+    message.unknown_fields().next().is_none() && message.fields().all(|(_, value)| is_declared(value, nested))
+}
+
+/// The message within an `Any`.
+fn unpack(any: &DynamicMessage) -> Option<DynamicMessage> {
+    let url = any.get_field_by_name("type_url")?;
+    let name = url.as_str()?.rsplit('/').next()?;
+    let descriptor = any.descriptor().parent_pool().get_message_by_name(name)?;
+    DynamicMessage::decode(descriptor, any.get_field_by_name("value")?.as_bytes()?.clone()).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn deeply_nested_any_is_not_decoded() {
+        let source = "syntax = 'proto3'; package r; import 'google/protobuf/any.proto';
+            service R { rpc Send(Box) returns (Box); }
+            message Box { google.protobuf.Any inner = 1; }";
+        let protos =
+            serde_json::json!({"files": ["r.proto"], "includes": [], "sources": {"r.proto": source}});
+        let protos: Protos = serde_json::from_value(protos).expect("valid");
+        let pool = protos.compile().expect("files").expect("compiled");
+        let field = |number, bytes: Vec<u8>| {
+            let mut encoded = Vec::new();
+            prost::encoding::bytes::encode(number, &bytes, &mut encoded);
+            encoded
+        };
+        let wrap = |inner| {
+            field(
+                1,
+                [field(1, b"type.googleapis.com/r.Box".into()), field(2, inner)].concat(),
+            )
+        };
+        let request = Request {
+            path: Some("/r.R/Send".to_owned()),
+            is_response: None,
+            length: 0,
+        };
+        let nested = |depth| {
+            decode(
+                &pool,
+                &request,
+                &(0..depth).fold(Vec::new(), |inner, _| wrap(inner)),
+            )
+        };
+        assert!(nested(MOST_NESTED).is_some_and(|json| json.matches("r.Box").count() == MOST_NESTED));
+        assert_eq!(nested(MOST_NESTED + 1), None);
+    }
 
     #[test]
     fn message_is_named_only_if_one_type_declares_all_of_its_fields() {
