@@ -29,7 +29,10 @@ pub(super) fn html(coverage: &FunctionCoverage) -> String {
     files.sort_by_key(|(_, all)| {
         std::cmp::Reverse(all.iter().filter(|it| it.reach == Reach::NeverRan).count())
     });
-    let mut html = format!("<h2>Functions</h2>\n<p>{}.</p>\n", Escaped(coverage.line()));
+    let mut html = format!(
+        "<h2>Functions</h2>\n<p>In the traced runs, {}.</p>\n",
+        Escaped(coverage.line())
+    );
     for (file, mut functions) in files {
         functions.sort_by_key(|it| it.function.line);
         let (mut counts, mut lists) = (Vec::new(), String::new());

@@ -129,8 +129,12 @@ pub(super) fn function_turns(_: &Space, _: &Pace, past: &[Entry]) -> usize {
 /// Returns the hold that sweeps over the functions that run under load. `None` if the hunt may not hold functions, or
 /// until a run has shown that the program can be traced.
 fn each_function(plan: &Timeline<'_>) -> Option<Hold> {
-    let is_traced = plan.past.iter().any(|it| it.observation.functions_run > Some(0));
-    Hold::of(&named("hold-function")[0]).filter(|_| plan.faults.may_hold_functions && is_traced)
+    Hold::of(&named("hold-function")[0]).filter(|_| plan.faults.may_hold_functions && is_traceable(plan.past))
+}
+
+/// Whether a run has seen one of the program's functions run.
+pub(super) fn is_traceable(past: &[Entry]) -> bool {
+    past.iter().any(|it| it.observation.functions_run > Some(0))
 }
 
 fn has_snapshots(plan: &Timeline<'_>) -> bool {

@@ -269,10 +269,6 @@ impl Hunt {
         if longest.is_none() && spec.open_ended {
             (spec.time_limit, spec.open_ended) = (whole_millis(length), false);
         }
-        // All runs are traced, so that the report can say which functions never ran.
-        let pattern = self.space.config.function_pattern();
-        let pattern = pattern.filter(|_| self.space.sizes[0].may_hold_functions);
-        spec.functions = spec.functions.or(pattern.map(str::to_owned));
         // Tracing writes needs the simulated disk. If power failures are skipped, the system may not work on that disk.
         spec.trace_writes |= !self.space.skipped.iter().any(|(name, _)| name == "power-failure");
         Settings::for_system(self.space.config.system.clone(), &spec)
@@ -612,7 +608,11 @@ impl RunningHunt<'_> {
         let pace = search.pace(experiment.nodes);
         // The name includes the seed, because an earlier hunt's finding in this directory may still refer to its plan.
         let plan = self.out.join(format!("plans/{number}-{}.json", experiment.seed));
-        let config = hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead))?;
+        let mut config = hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead))?;
+        // The tracer costs CPU time, so once a run has shown that it works, only the runs that hold functions have it.
+        if hunt.space.sizes[0].may_hold_functions && !holds::is_traceable(self.journal.entries()) {
+            config.spec.functions = config.function_pattern().map(str::to_owned);
+        }
         let sizes = Vec::from_iter(
             past.iter()
                 .filter(|it| !it.is_broken())

@@ -789,15 +789,8 @@ fn default_run_has_the_settings_of_run() {
         let first = default_run(first_tries(&hunt)).experiment;
         let configured = hunt.configure(&first, Path::new("unused"), Duration::from_secs(3600));
         let (seed, workload) = (first.seed, first.workload);
-        let mut flags =
+        let flags =
             format!("--system {system} --workload {workload} --seed {seed} --extend-to 5m --trace-writes");
-        // A hunt also notes which functions run.
-        flags.extend(
-            hunt.space
-                .config
-                .function_pattern()
-                .map(|it| format!(" --functions {it}")),
-        );
         let default = Settings::typed(&flags).expect(system);
         assert_eq!(configured.expect(system).to_line(), default.to_line());
     }
