@@ -38,7 +38,7 @@ const ELECTION_NS: u64 = 3_000_000_000;
 /// The seconds that a run needs besides one fault of the maximum length. Used to suggest a longer time limit.
 const AROUND_A_FAULT_S: u64 = 10;
 
-/// `coverage` in `results.json`; `docs/formats.md` describes the fields.
+/// `coverage` in `results.json`; `docs/reference/results-keys.md` describes the fields.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub(crate) struct Coverage {
     faults_applied: u64,

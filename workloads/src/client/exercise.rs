@@ -212,6 +212,20 @@ impl Exerciser {
         ))
     }
 
+    /// What `member` shows of the keys that start with `prefix`, which must be those of a round's only sequence.
+    pub(crate) async fn dump_sequence(
+        &self,
+        client: &Client,
+        member: &Member,
+        prefix: &str,
+    ) -> Result<Value, String> {
+        let owner = Owner::of(prefix).ok_or_else(|| format!("{prefix} names no sequence"))?;
+        let (mut dump, _) = self.dump(client, member, (owner.round, 1)).await?;
+        dump.position.take();
+        dump.entries.retain(|path, _| Owner::of(path) == Some(owner));
+        Ok(Value::from(dump.since(&Dump::default())))
+    }
+
     /// The standard output of a command.
     async fn shell(&self, command: &Template, member: &Member, prefix: &str) -> Result<String, String> {
         let bound = bind_params(&self.system)

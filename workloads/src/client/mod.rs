@@ -98,6 +98,8 @@ enum Sending {
     Verbatim,
     /// Like `Verbatim`, for a user's own workload. Holds the names of its read-only functions.
     Own(Arc<[&'static str]>),
+    /// As requests of `[exercise]`.
+    Exercise(Arc<exercise::Exerciser>),
 }
 
 /// The transport of a store.
@@ -189,10 +191,17 @@ impl Client {
         Self { sending, ..self }
     }
 
+    /// The same client, sending each operation's value as a request of `[exercise]`.
+    pub(crate) fn exercising(self, exerciser: Arc<exercise::Exerciser>) -> Self {
+        let sending = Sending::Exercise(exerciser);
+        Self { sending, ..self }
+    }
+
     /// For a user's own workload, whether its function `f` is a write. `None` for any other workload.
     pub(crate) fn is_own_write(&self, f: &str) -> Option<bool> {
         match &self.sending {
             Sending::Own(reads) => Some(!reads.contains(&f)),
+            Sending::Exercise(_) => Some(true),
             Sending::Encoded | Sending::Verbatim => None,
         }
     }

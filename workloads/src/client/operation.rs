@@ -51,6 +51,13 @@ impl Client {
     }
 
     async fn invoke_at(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
+        if let (Sending::Exercise(exerciser), Some(text)) = (&self.sending, invocation.value.as_str()) {
+            // Boxed, so that it does not enlarge the future of every operation.
+            return match Box::pin(exerciser.send(self, address, &invocation.key, text)).await {
+                Outcome::Ok { .. } => Outcome::told(Value::Nil),
+                outcome => outcome,
+            };
+        }
         if !matches!(self.sending, Sending::Encoded) {
             return self.send_verbatim(system, address, invocation.clone()).await;
         }

@@ -70,7 +70,7 @@ pub(super) fn fitting_workload(
     {
         bail!("per-key scans can be checked only with --consistency linearizable");
     }
-    if workload != AnyWorkload::Exercise {
+    if !matches!(workload, AnyWorkload::Exercise | AnyWorkload::Sequences) {
         consistency.require_fit(workload.name(), workload.model())?;
     }
     if matches!(consistency, Consistency::Eventual(_))
@@ -94,8 +94,14 @@ pub(crate) fn prefers_write_once(usual: &Workload, consistency: Option<&str>, sy
 
 /// Why `system` cannot run `workload`, if it cannot.
 pub(crate) fn unsupported_by(workload: AnyWorkload, system: &System) -> Option<String> {
-    match workload.resolved(system) { AnyWorkload::BuiltIn(workload) => missing_operation(workload, system),
-AnyWorkload::Exercise => system.exercise.is_none().then(|| format!("the exercise workload needs [exercise] in the file of system {}; see `workloads init exercise`", system.name)),
+    match workload.resolved(system) {
+        AnyWorkload::BuiltIn(workload) => missing_operation(workload, system),
+        AnyWorkload::Exercise | AnyWorkload::Sequences => system.exercise.is_none().then(|| {
+            format!(
+                "the exercise workload needs [exercise] in the file of system {}; see `workloads init exercise`",
+                system.name
+            )
+        }),
         AnyWorkload::Own(name) => (!system.workloads.contains_key(name)).then(|| {
             let names = Vec::from_iter(AnyWorkload::all_of(system).map(AnyWorkload::name));
             format!("unknown workload `{name}`; choose from {}", names.join(", "))

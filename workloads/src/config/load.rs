@@ -44,6 +44,7 @@ impl Settings {
             (AnyWorkload::BuiltIn(workload), _) => workload.load_for(&self.system, &options),
             // `exercise` has its own runner, which generates the requests itself, so the load returned here is empty.
             (AnyWorkload::Exercise, _) => return Ok(Box::new(NoLoad)),
+            (AnyWorkload::Sequences, _) => Box::new(NoLoad),
             (AnyWorkload::Own(_), Some(own)) => own.load(self.seed),
             (AnyWorkload::Own(name), None) => {
                 return Err(format!("the program of [workload.{name}] was not started"));
@@ -68,7 +69,7 @@ impl Settings {
             .timing()
             .in_bursts(wrap(load), self.bursts)
             .map_err(flawed("--phases", self.phases.to_text()))?;
-        if self.own.is_none() && !load.shares().iter().any(|(f, _)| is_write(f)) {
+        if self.workload.built_in().is_some() && !load.shares().iter().any(|(f, _)| is_write(f)) {
             return Err(
                 "the clients would only read or remove data, which tests nothing: include a write operation"
                     .to_owned(),

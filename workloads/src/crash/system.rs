@@ -183,8 +183,9 @@ impl SystemSubject {
                     system.name
                 );
                 ensure!(
-                    nodes == 1,
-                    "`crash` exercises a single node: add --nodes 1, or use `workloads run`"
+                    nodes == 1 || cluster.is_some(),
+                    "`crash` exercises a single node: add --nodes 1, or record a cluster with --workload exercise \
+                     --nodes {nodes}, and without --scenario none, --errors and --writes"
                 );
                 Box::new(Exercise::new(writes.unwrap_or(0)))
             }

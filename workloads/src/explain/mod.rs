@@ -28,7 +28,7 @@ use crate::judge::failure::{Failure, Observations, Symptom, is_acknowledged_writ
 /// How long before the first wrong read an indeterminate write counts as related to it, in nanoseconds.
 const NEAR_NS: u64 = 5_000_000_000;
 
-/// `diagnosis` in `results.json`; `docs/formats.md` describes the fields.
+/// `diagnosis` in `results.json`; `docs/reference/results-keys.md` describes the fields.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Diagnosis {
     pub(crate) cause: CauseKind,

@@ -289,7 +289,7 @@ impl Run<'_> {
         signals: &Signals,
         startup: Duration,
     ) -> Result<Option<Note>> {
-        let (load, steering) = self.steered_load();
+        let (load, steering) = self.steered_load(None);
         let mut driver = self.fault_driver(workers, recording, startup, &steering);
         workers.steering = (!self.config.families.is_empty()).then_some(steering);
 

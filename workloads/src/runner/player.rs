@@ -6,24 +6,26 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use checker::history::Nanos;
+use checker::history::{Nanos, Value};
 use nemesis::backend::lab::Lab;
 use nemesis::fault::script::Script;
 use nemesis::plan::FaultStep;
 use nemesis::{FaultKind, FaultPlan, FaultSpec};
 use tokio::runtime::Runtime;
 
+use super::exercise::load::SequenceLoad;
 use super::progress::Live;
 use super::recording::Recording;
 use super::signals::Signals;
 use super::steering::Steering;
 use super::workers::Workers;
 use super::{Run, file_limit, runtime};
-use crate::cluster::{Provisioner, StartPlan};
+use crate::client::exercise::Exerciser;
+use crate::cluster::{Provisioner, StartPlan, programs_folder};
 use crate::config::Settings;
 use crate::config::schedule::Schedule;
 use crate::record::folder::RunDir;
-use crate::workload::Load;
+use crate::workload::{AnyWorkload, Load};
 
 /// How often a running script is checked for a reason to end it.
 const POLL: Duration = Duration::from_millis(50);
@@ -36,6 +38,7 @@ pub(crate) struct Player<'a> {
     workers: Workers,
     load: Option<Box<dyn Load>>,
     steering: Steering,
+    exerciser: Option<Arc<Exerciser>>,
     /// How long the cluster took to start.
     pub(crate) startup: Duration,
 }
@@ -71,14 +74,20 @@ pub(crate) fn with_player<T>(
         named: Vec::new(),
         launched,
     };
+    let exerciser = exerciser(config, dir)?.map(Arc::new);
     let mut player = runtime.block_on(async {
         let client = cluster.client(&config.system, config.timeout)?;
         let startup = run.await_cluster(&client, &signals).await?;
         let recording = run.start_recording(&live)?;
         // The task ends with the runtime.
         run.watch_leaders(&client, &recording);
-        let (mut workers, (load, steering)) =
-            (run.workers(&client, &recording, &signals), run.steered_load());
+        let (mut workers, mut sequences) = (run.workers(&client, &recording, &signals), None);
+        if let Some(exerciser) = &exerciser {
+            workers.client = client.clone().exercising(exerciser.clone());
+            let drawn = exerciser.sequences(&cluster.serving()[0], config.seed).await?;
+            sequences = Some(Box::new(SequenceLoad::new(drawn)) as Box<dyn Load>);
+        }
+        let (load, steering) = run.steered_load(sequences);
         workers.steering = Some(steering.clone());
         anyhow::Ok(Player {
             run,
@@ -87,6 +96,7 @@ pub(crate) fn with_player<T>(
             workers,
             load: Some(load),
             steering,
+            exerciser,
             startup,
         })
     })?;
@@ -97,7 +107,24 @@ pub(crate) fn with_player<T>(
     result
 }
 
+/// `None` unless the load is that of `[exercise]`.
+pub(crate) fn exerciser(config: &Settings, dir: &RunDir) -> Result<Option<Exerciser>> {
+    if config.workload != AnyWorkload::Sequences {
+        return Ok(None);
+    }
+    let here = programs_folder(&config.system, dir)?;
+    Ok(Exerciser::new(&config.system, &here, config.nodes))
+}
+
 impl Player<'_> {
+    /// What each node shows of the sequence of `[exercise]` whose keys start with `prefix`.
+    pub(crate) fn dumps(&self, prefix: &str) -> Result<Vec<Value>, String> {
+        let exerciser = self.exerciser.as_ref().ok_or("the load has no sequences")?;
+        let dump =
+            |member| (self.runtime).block_on(exerciser.dump_sequence(&self.workers.client, member, prefix));
+        self.run.cluster.serving().iter().map(dump).collect()
+    }
+
     pub(crate) fn lab(&self) -> Result<Lab> {
         self.run.cluster.lab().context("the nodes are not in the lab")
     }

@@ -18,6 +18,8 @@ pub(crate) enum AnyWorkload {
     Own(&'static str),
     /// The `[exercise]` table. It has its own runner, and no generator or model.
     Exercise,
+    /// The requests of `[exercise]` as a load, whose generator the runner supplies. Only `crash` chooses it.
+    Sequences,
 }
 
 impl AnyWorkload {
@@ -47,7 +49,7 @@ impl AnyWorkload {
     pub(crate) fn built_in(self) -> Option<&'static Workload> {
         match self {
             Self::BuiltIn(workload) => Some(workload),
-            Self::Own(_) | Self::Exercise => None,
+            Self::Own(_) | Self::Exercise | Self::Sequences => None,
         }
     }
 
@@ -59,7 +61,7 @@ impl AnyWorkload {
         match self {
             Self::BuiltIn(workload) => workload.name,
             Self::Own(name) => name,
-            Self::Exercise => EXERCISE,
+            Self::Exercise | Self::Sequences => EXERCISE,
         }
     }
 
@@ -68,7 +70,7 @@ impl AnyWorkload {
         match self {
             Self::BuiltIn(workload) => workload.model,
             Self::Own(_) => ModelName::Program.as_str(),
-            Self::Exercise => EXERCISE,
+            Self::Exercise | Self::Sequences => EXERCISE,
         }
     }
 
@@ -91,7 +93,7 @@ impl AnyWorkload {
     pub(crate) fn say(self, system: &System, invocation: &Invocation, answers: &[Outcome]) -> Say {
         match self {
             Self::BuiltIn(workload) => workload.say(system, invocation, answers),
-            Self::Own(_) | Self::Exercise => plainly(invocation, answers),
+            Self::Own(_) | Self::Exercise | Self::Sequences => plainly(invocation, answers),
         }
     }
 }

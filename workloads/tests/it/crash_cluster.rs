@@ -129,3 +129,35 @@ fn scenario_whose_states_cannot_be_restored_is_refused() {
     );
     assert!(out.contains("remove this step"), "{out}");
 }
+
+const EXERCISE: &str = r#"
+[exercise]
+requests = ["PUT /kv/{key} {word}"]
+dump.requests.data = "GET /dump"
+
+[scenario.brief]
+steps = [{ isolate = "leader", as = "old" }, { await = "write", count = 60, not_at = "old" }, { heal = "old" }]
+"#;
+
+#[test]
+#[ignore = "needs FUSE"]
+fn exercise_checks_the_dump_of_each_node_in_a_cluster() {
+    let dir = folder();
+    let dir = dir.path();
+    let status = "        if path == \"/status\":\n";
+    let dump = "        if path == '/dump':\n            self.respond(200, self.raft.data)\n        elif path == '/status':\n";
+    let line = crash(dir, &format!("{SYSTEM}{EXERCISE}"), (status, dump));
+    let line = format!("{line} --workload exercise --scenario brief");
+    expect(dir, &line, 0);
+    assert_eq!(situations(&results(dir)), ["load", "brief"]);
+
+    let correct = std::fs::read_to_string(dir.join("kv.py")).unwrap();
+    std::fs::write(dir.join("kv.py"), correct.replace("        os.fsync(file)\n", "")).unwrap();
+    let out = expect(dir, &line, 1);
+    assert!(
+        out.contains("although these acknowledged requests made it"),
+        "{out}"
+    );
+    let folder = &results(dir)["findings"][0]["folder"];
+    expect(dir, &format!("crash --replay {}", folder.as_str().unwrap()), 1);
+}

@@ -12,6 +12,7 @@ mod oracle;
 mod order;
 mod record;
 mod restart;
+mod sequences;
 mod setup;
 mod transfer;
 

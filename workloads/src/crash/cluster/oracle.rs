@@ -4,24 +4,30 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use checker::history::{Event, EventKind, History, Nanos, ProcessId, Value};
+use checker::history::{Event, EventKind, History, Nanos, Operation, ProcessId, Value};
 use checker::program::Program;
 use checker::{CheckOptions, Verdict};
 use tokio::runtime::Runtime;
 
-use super::name;
+use super::{name, sequences};
 use crate::analysis::consistency::Consistency;
 use crate::client::Client;
+use crate::client::exercise::Exerciser;
 use crate::cluster::{Member, divergences, states_of};
 use crate::config::Settings;
 use crate::crash::workload::{Symptom, Violation};
+use crate::exercise::DUMP;
 use crate::generator::Invocation;
+use crate::record::folder::RunDir;
 use crate::record::notation::IS_FINAL;
+use crate::runner::player::exerciser;
 use crate::system::{Clients, Outcome};
-use crate::workload::{WRITE_ONCE, invocation_of};
+use crate::workload::{AnyWorkload, WRITE_ONCE, invocation_of};
 
 /// This many of the latest acknowledged writes are read, and as many of the older ones.
 const SAMPLE: usize = 20;
+/// The same for the sequences of `exercise`, each of which needs a dump.
+const SEQUENCES: usize = 5;
 /// The keys that are written before the late nodes start, and after.
 pub(super) const PROBES: [&str; 2] = ["probe1", "probe2"];
 /// How long a linearizable store may lack a write, although it has a later one. Another of its shards may have that.
@@ -34,6 +40,7 @@ pub(super) struct Oracle<'a> {
     runtime: Runtime,
     /// The program of a user's workload, once it has been needed.
     program: Option<Program>,
+    exerciser: Option<Exerciser>,
     history: Vec<u8>,
     /// The greatest index, time and process in the history.
     last: (u64, u64, u64),
@@ -45,13 +52,28 @@ pub(super) struct Oracle<'a> {
 
 /// Whether the clients' data can be checked. If not, a cluster only has to become ready.
 pub(in crate::crash) fn checks_data(config: &Settings) -> bool {
-    config.own.is_some() || config.workload.built_in() == Some(&WRITE_ONCE)
+    config.own.is_some() || config.workload == AnyWorkload::Sequences || writes_keys(config)
 }
 
-/// Whether the system promises that a read shows every acknowledged write.
+/// Whether the load is the built-in one.
+fn writes_keys(config: &Settings) -> bool {
+    config.workload.built_in() == Some(&WRITE_ONCE)
+}
+
+/// The last `count` of `all`, and as many of the earlier ones.
+fn sample<T>(all: &[T], count: usize) -> impl Iterator<Item = &T> {
+    let (older, latest) = all.split_at(all.len().saturating_sub(count));
+    older
+        .iter()
+        .step_by(older.len().div_ceil(count).max(1))
+        .chain(latest)
+}
+
+/// Whether the system promises that a read shows every acknowledged write. A dump shows only one replica.
 pub(super) fn is_linearizable(config: &Settings) -> bool {
-    Consistency::named(config.system.defaults.consistency.as_deref())
-        .is_ok_and(|it| it == Consistency::Linearizable)
+    config.workload != AnyWorkload::Sequences
+        && Consistency::named(config.system.defaults.consistency.as_deref())
+            .is_ok_and(|it| it == Consistency::Linearizable)
 }
 
 fn unavailable(why: &str) -> Violation {
@@ -62,13 +84,14 @@ fn unavailable(why: &str) -> Violation {
 }
 
 impl<'a> Oracle<'a> {
-    pub(super) fn new(config: &'a Settings) -> Result<Self> {
+    pub(super) fn new(config: &'a Settings, dir: &RunDir) -> Result<Self> {
         Ok(Self {
             config,
             runtime: tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?,
             program: None,
+            exerciser: exerciser(config, dir)?,
             history: Vec::new(),
             last: (0, 0, 0),
             reads: Vec::new(),
@@ -115,16 +138,17 @@ impl<'a> Oracle<'a> {
                 .collect();
             return Ok(());
         }
-        let writes = history
-            .operations()
-            .filter(|it| it.f() == "set" && it.outcome() == checker::history::Outcome::Ok);
-        let writes = Vec::from_iter(writes);
-        let (older, latest) = writes.split_at(writes.len().saturating_sub(SAMPLE));
-        let sample = older
-            .iter()
-            .step_by(older.len().div_ceil(SAMPLE).max(1))
-            .chain(latest);
-        let sample = sample.filter_map(|it| Some((key(it.key())?, it.input())));
+        let mut acknowledged = Vec::from_iter(history.operations());
+        acknowledged
+            .retain(|it| matches!(it.f(), "set" | DUMP) && it.outcome() == checker::history::Outcome::Ok);
+        if self.exerciser.is_some() {
+            let dumps = sample(&acknowledged, SEQUENCES);
+            let read =
+                |it: &Operation<'_>| Some((Invocation::new(DUMP, key(it.key())?, it.input()), it.output()));
+            self.reads = dumps.filter_map(read).collect();
+            return Ok(());
+        }
+        let sample = sample(&acknowledged, SAMPLE).filter_map(|it| Some((key(it.key())?, it.input())));
         let sample = [(PROBES[1].to_owned(), Value::Int(1))].into_iter().chain(sample);
         self.reads = sample
             .map(|(key, value)| (Invocation::new("get", key, Value::Nil), value))
@@ -143,7 +167,7 @@ impl<'a> Oracle<'a> {
     /// Sends up to `count` more writes of the built-in load. The store may refuse them.
     pub(super) fn write_more(&self, client: &Client, members: &[Member], count: usize) {
         let write = |number| Invocation::new("set", format!("more{number}"), Value::Int(1));
-        let count = count * usize::from(self.config.own.is_none() && checks_data(self.config));
+        let count = count * usize::from(writes_keys(self.config));
         let _ = (0..count).try_for_each(|it| self.send_to_any(client, members, &write(it)).map(drop));
     }
 
@@ -159,10 +183,11 @@ impl<'a> Oracle<'a> {
                 ))));
             }
         }
-        let violation = match &self.config.own {
-            _ if !checks_data(self.config) => None,
-            Some(_) => self.check_rules(client, members)?,
-            None => self.check_keys(client, members),
+        let violation = match (&self.config.own, &self.exerciser) {
+            (Some(_), _) => self.check_rules(client, members)?,
+            (_, Some(exerciser)) => self.check_sequences(exerciser, client, members),
+            _ if writes_keys(self.config) => self.check_keys(client, members),
+            _ => None,
         };
         Ok(violation.or_else(|| {
             let states = self
@@ -202,6 +227,31 @@ impl<'a> Oracle<'a> {
             }
         }
         None
+    }
+
+    /// Dumps each sequence at every node.
+    fn check_sequences(
+        &self,
+        exerciser: &Exerciser,
+        client: &Client,
+        members: &[Member],
+    ) -> Option<Violation> {
+        let mut checks = self
+            .reads
+            .iter()
+            .flat_map(|read| members.iter().map(move |it| (read, it)));
+        checks.find_map(|((read, expected), member)| {
+            match self
+                .runtime
+                .block_on(exerciser.dump_sequence(client, member, &read.key))
+            {
+                Ok(found) => sequences::difference(read, (&found, expected), member.id.as_str()),
+                Err(why) => Some(unavailable(&format!(
+                    "the dump of node {} failed: {why}",
+                    member.id
+                ))),
+            }
+        })
     }
 
     /// Sends the final operations of a user's workload, and has its program check them.

@@ -12,6 +12,7 @@ use nemesis::fault::script::Script;
 use nemesis::{Record, Span};
 
 use super::name;
+use super::sequences::expectations;
 use super::setup::{CATCH_UP, LONG_ABSENCE, SNAPSHOT, Setup};
 use super::transfer::WriteLog;
 use crate::analysis::{Entry, Note, is_mutation};
@@ -23,6 +24,7 @@ use crate::crash::subject::with_quote;
 use crate::crash::system::SystemSubject;
 use crate::record::folder::RunDir;
 use crate::runner::player::{Player, with_player};
+use crate::workload::AnyWorkload;
 
 /// The history's name while it is written. A folder that kept this name would be taken for that of a run.
 const RUNNING_HISTORY: &str = "history.jsonl";
@@ -57,6 +59,7 @@ pub(super) struct ClusterRecord {
     pub(super) end: Instant,
     /// Whether a node changed files outside its data directory. The states lack those changes.
     pub(super) has_other_files: bool,
+    /// With `exercise`, this has only the expected dumps.
     history: Vec<u8>,
     /// The time of each event of the history, and the offset of its line.
     lines: Vec<(Instant, usize)>,
@@ -131,12 +134,22 @@ impl Recorder<'_> {
                 }
             }
             session.load.notes.extend_from_slice(&self.setup.skipped);
-            let (end, history) = (Instant::now(), std::fs::read(dir.join(RUNNING_HISTORY))?);
+            let (end, traces) = (Instant::now(), take_traces(session.player)?);
+            let history = match &self.setup.config.system.exercise {
+                Some(table)
+                    if self.setup.config.workload == AnyWorkload::Sequences
+                        && session.load.failure.is_none() =>
+                {
+                    std::thread::sleep(table.settle.map_or(Duration::ZERO, |it| it.0));
+                    expectations(session.player, &session.history()?)?
+                }
+                _ => std::fs::read(dir.join(RUNNING_HISTORY))?,
+            };
             let digests = |dirs: &[Image]| Vec::from_iter(dirs.iter().map(Image::digest));
             Ok(ClusterRecord {
                 has_other_files: digests(&dirs) != digests(&load_dirs()?),
                 lines: lines(&history, session.player),
-                recording: Recording::new(take_traces(session.player)?, dirs, session.load)?,
+                recording: Recording::new(traces, dirs, session.load)?,
                 episodes: session.episodes,
                 unfinished: session.unfinished,
                 quiet,

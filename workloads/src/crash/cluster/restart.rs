@@ -69,7 +69,7 @@ impl<'a> Restarter<'a> {
             cluster: subject.restartable(dir, setup.config.timeout)?,
             handle,
             config: &setup.config,
-            oracle: Oracle::new(&setup.config)?,
+            oracle: Oracle::new(&setup.config, dir)?,
             served_early: false,
             exited: None,
             needs_peers: true,

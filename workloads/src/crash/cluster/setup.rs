@@ -104,13 +104,14 @@ impl Setup {
             Some(name) => AnyWorkload::own(name).resolved(system) == AnyWorkload::Exercise,
             None => !has_keys && system.exercise.is_some(),
         };
+        // By default, `exercise` tests each request of a single node.
+        let is_chosen = own.is_some() && (args.nodes.is_some() || args.scenario.is_some() || saved.is_some());
         let nodes = match (obstacle(system), nodes) {
             (Some(why), _) => return Ok(Err(why)),
-            _ if args.errors || args.writes.is_some() || is_exercise => {
-                return Ok(Err(
-                    "--errors, --writes and the workload `exercise` have a load of their own",
-                ));
+            _ if args.errors || args.writes.is_some() => {
+                return Ok(Err("--errors and --writes have a load of their own"));
             }
+            _ if is_exercise && !is_chosen => return Ok(Err("that needs --workload exercise")),
             (None, Some(nodes @ 2..)) => nodes,
             _ => return Ok(Err("it has one node")),
         };
@@ -126,6 +127,7 @@ impl Setup {
         spec.give(Flag::Nemesis).nemesis =
             Vec::from_iter(args.scenario.iter().map(|it| format!("{PREFIX}{it}")));
         match own {
+            _ if is_exercise => spec.give(Flag::Workload).workload = AnyWorkload::Sequences,
             Some(name) => spec.give(Flag::Workload).workload = workload(&name).map_err(anyhow::Error::msg)?,
             None if has_keys => {
                 spec.give(Flag::Workload).workload = AnyWorkload::BuiltIn(&WRITE_ONCE);

@@ -5,6 +5,7 @@
 //! Of the submodules, only `live.rs` does I/O.
 
 mod live;
+pub(super) mod load;
 mod options;
 mod recovery;
 mod round;
