@@ -43,6 +43,9 @@ use restart::{ClusterState, Patience, Restarter};
 pub(crate) use setup::NO_SCENARIO;
 pub(super) use setup::Setup;
 
+/// How often a replay must recover. Whether a cluster fails may depend on which node wins its election.
+const REPLAYS: usize = 10;
+
 impl Crash {
     pub(super) fn explore_cluster(
         &self,
@@ -155,5 +158,7 @@ pub(super) fn replay(
         startup: saved.startup.0,
     };
     let mut restarter = Restarter::new(subject, setup, place)?;
-    Ok((restarter.check(&state, Patience::Full)?, restarter.log(20)))
+    let mut checks = (0..REPLAYS).map(|_| restarter.check(&state, Patience::Full));
+    let violation = checks.find_map(Result::transpose).transpose()?;
+    Ok((violation, restarter.log(20)))
 }

@@ -135,16 +135,12 @@ impl Recorder<'_> {
             }
             session.load.notes.extend_from_slice(&self.setup.skipped);
             let (end, traces) = (Instant::now(), take_traces(session.player)?);
-            let history = match &self.setup.config.system.exercise {
-                Some(table)
-                    if self.setup.config.workload == AnyWorkload::Sequences
-                        && session.load.failure.is_none() =>
-                {
-                    std::thread::sleep(table.settle.map_or(Duration::ZERO, |it| it.0));
-                    expectations(session.player, &session.history()?)?
-                }
-                _ => std::fs::read(dir.join(RUNNING_HISTORY))?,
-            };
+            let (config, mut history) = (&self.setup.config, std::fs::read(dir.join(RUNNING_HISTORY))?);
+            if config.workload == AnyWorkload::Sequences && session.load.failure.is_none() {
+                let settle = config.system.exercise.as_ref().and_then(|it| it.settle);
+                std::thread::sleep(settle.map_or(Duration::ZERO, |it| it.0));
+                history = expectations(session.player, &history)?;
+            }
             let digests = |dirs: &[Image]| Vec::from_iter(dirs.iter().map(Image::digest));
             Ok(ClusterRecord {
                 has_other_files: digests(&dirs) != digests(&load_dirs()?),

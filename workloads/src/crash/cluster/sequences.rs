@@ -30,9 +30,10 @@ struct Sent {
     is_uncertain: bool,
 }
 
-/// Returns a history with one `dump` for each accepted sequence, at the time of its last response. Its argument is the
+/// Returns a history with one `dump` for each accepted sequence of `recorded`, at the time of its last response. Its argument is the
 /// sequence's requests, and its result what all nodes now show of the sequence's keys.
-pub(super) fn expectations(player: &Player<'_>, history: &History) -> Result<Vec<u8>> {
+pub(super) fn expectations(player: &Player<'_>, recorded: &[u8]) -> Result<Vec<u8>> {
+    let history = History::read(recorded, None, &Default::default())?;
     let mut sequences = BTreeMap::<String, Sent>::new();
     for operation in history.operations() {
         let prefix = operation.key().and_then(|it| it.as_str().map(str::to_owned));
@@ -46,7 +47,8 @@ pub(super) fn expectations(player: &Player<'_>, history: &History) -> Result<Vec
     let mut accepted = Vec::from_iter(sequences.into_iter().filter(|(_, it)| !it.is_uncertain));
     accepted.sort_by_key(|(_, it)| it.last_response);
     let (step, deadline) = (accepted.len().div_ceil(MOST).max(1), Instant::now() + CATCH_UP);
-    let (mut lines, mut shows_keys) = (serde_json::to_vec(history.header())?, false);
+    let header = recorded.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let (mut lines, mut shows_keys) = (header.to_vec(), false);
     for (number, (prefix, sent)) in (0..).zip(accepted.into_iter().step_by(step)) {
         let Some(dump) = agreed_dump(player, &prefix, deadline) else {
             continue;
