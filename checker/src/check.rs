@@ -12,17 +12,15 @@ use rayon::prelude::*;
 
 use crate::broker;
 use crate::explain::{self, EXPLAINING};
-use crate::history::{History, NEVER, Subhistories, Value};
+use crate::history::{History, Subhistories, Value};
 use crate::model::shapes::refuse_other_shapes;
 use crate::model::{
-    CheckError, General, Guarded, Model, ModelFailure, Registers, WithDomain, caught, choose_init, model_of,
+    CheckError, General, Model, ModelFailure, Registers, WithDomain, caught, choose_init, model_of,
     model_settings, with_domain, words_of,
 };
 use crate::search::{Budget, Compile, Exhausted, Finding, Room, search_one};
 use crate::transactions;
-use crate::verdict::{
-    Analysis, CheckOptions, Limit, Linearization, ModelName, Stand, Verdict, Violations, Witness,
-};
+use crate::verdict::{Analysis, CheckOptions, Limit, ModelName, Stand, Verdict, Violations, Witness};
 
 pub use durable::{durable, keys_with_losses};
 pub use evidence::untested;
@@ -157,25 +155,23 @@ impl Question<'_> {
             budget,
             first,
         } = self;
-        domain
-            .validate(history)
-            .map_err(|(op, flaw)| history.malformed(op, flaw))?;
+        domain.validate(history)?;
         history.refuse_other_values(domain.name())?;
         let subhistories = Subhistories::of(history, whole);
-        let outcome = match options.threads {
-            None => check_subhistories(history, domain, &subhistories, first, options, budget),
+        let check = || check_subhistories(history, domain, &subhistories, first, options, budget);
+        let (verdict, illegal_keys) = match options.threads {
+            None => check(),
             Some(threads) => {
                 let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
-                let pool = pool.map_err(|_| CheckError::Threads(threads))?;
-                pool.install(|| check_subhistories(history, domain, &subhistories, first, options, budget))
+                pool.map_err(|_| CheckError::Threads(threads))?.install(check)
             }
         };
         Ok(Analysis {
             init: domain.init_value(),
             subhistories: subhistories.len(),
-            illegal_keys: outcome.illegal_keys,
+            illegal_keys,
             elapsed: budget.elapsed(),
-            ..Analysis::new(outcome.verdict, domain.name(), history.len())
+            ..Analysis::new(verdict, domain.name(), history.len())
         })
     }
 }
@@ -206,44 +202,19 @@ pub fn check_model<M: Model>(
     model: M,
     options: &CheckOptions,
 ) -> Result<Analysis, CheckError> {
-    let budget = Budget::new(options.time_limit, options.memory_limit);
-    let domain = General {
-        name: "custom",
-        model: Guarded::new(model),
-        functions: &[],
-        flaw: |_| None,
-        collection: None,
-        init: Value::Nil,
-    };
-    let question = Question {
-        history,
-        options,
-        budget: &budget,
-        first: None,
-    };
-    let outcome = panic::catch_unwind(AssertUnwindSafe(|| question.run(&domain, false)));
+    let started = Instant::now();
+    let domain = General::new("custom", model, &[], Value::Nil);
+    let outcome = panic::catch_unwind(AssertUnwindSafe(|| check_domain(history, &domain, options)));
     // Custom states are also compared and cloned outside the model's methods, where they can panic too.
     outcome.unwrap_or_else(|panicked| {
         let message = words_of(&*panicked);
-        let stand = Stand {
-            key: None,
-            explained: 0,
-            of: completed(history),
-        };
+        let stand = Stand::at_start(history);
+        let verdict = Verdict::Unknown(Limit::ModelPanicked { message, stand });
         Ok(Analysis {
-            elapsed: budget.elapsed(),
-            ..Analysis::new(
-                Verdict::Unknown(Limit::ModelPanicked { message, stand }),
-                domain.name,
-                history.len(),
-            )
+            elapsed: started.elapsed(),
+            ..Analysis::new(verdict, domain.name, history.len())
         })
     })
-}
-
-struct Found {
-    verdict: Verdict,
-    illegal_keys: Vec<Value>,
 }
 
 /// Histories with fewer operations than this are checked on one thread.
@@ -309,6 +280,7 @@ fn search_subhistories<D: Compile>(
     findings
 }
 
+/// The merged verdict of all keys, and the keys with violations if they were requested.
 fn check_subhistories<D: Compile>(
     history: &History,
     domain: &D,
@@ -316,7 +288,7 @@ fn check_subhistories<D: Compile>(
     first: Option<&Value>,
     options: &CheckOptions,
     budget: &Budget,
-) -> Found {
+) -> (Verdict, Vec<Value>) {
     let key_of = |at| subhistories.key(at).present().map(|key| history.pool.value(key));
     let mut order = subhistories.largest_first();
     let priority = first.and_then(|_| order.iter().position(|&at| key_of(at).as_ref() == first));
@@ -346,18 +318,13 @@ fn check_subhistories<D: Compile>(
         let moments = subhistories.moments(history, at);
         let budget = budget.at_most(EXPLAINING);
         let explained = explain::explain(history, domain, &moments, stuck, options.explain, &budget);
-        return Found {
-            verdict: Verdict::Illegal(Box::new(explained)),
-            illegal_keys,
-        };
+        return (Verdict::Illegal(Box::new(explained)), illegal_keys);
     }
     let mut verdict = Verdict::Linearizable(Witness::default());
     for (at, finding) in findings {
         let key = key_of(at);
         verdict = verdict.merge(match finding {
-            Finding::Legal(order) => Verdict::Linearizable(Witness {
-                orders: vec![Linearization { key, order }],
-            }),
+            Finding::Legal(order) => Verdict::ordered(key, order),
             Finding::Exhausted(limit, stand) => {
                 Verdict::Unknown(limit_of(limit, options, budget, Stand { key, ..stand }))
             }
@@ -373,16 +340,7 @@ fn check_subhistories<D: Compile>(
             Finding::Illegal(_) => unreachable!("returned above"),
         });
     }
-    Found {
-        verdict,
-        illegal_keys,
-    }
-}
-
-/// How many operations of a history completed.
-pub(crate) fn completed(history: &History) -> usize {
-    let records = history.records.iter();
-    records.filter(|record| record.completed != NEVER).count()
+    (verdict, illegal_keys)
 }
 
 /// The limit to report when the online checker cannot track a key within its memory allowance: the time limit if that

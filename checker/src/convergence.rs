@@ -7,9 +7,7 @@ use crate::explain::{describe_operation, reported};
 use crate::history::{History, Nanos, Operation, Outcome, Value};
 use crate::model::eventual::{Access, Breach, Eventual, Replicated};
 use crate::model::{CheckError, choose_init, registers};
-use crate::verdict::{
-    Analysis, Anomaly, CheckOptions, Counterexample, Limit, Linearization, ModelName, Verdict, Witness,
-};
+use crate::verdict::{Analysis, Anomaly, CheckOptions, Counterexample, Limit, ModelName, Verdict, Witness};
 
 /// The result of a check of eventual consistency.
 #[derive(Debug)]
@@ -47,7 +45,7 @@ pub fn check_convergence(
             Ok(last) => {
                 timing.add(accesses, &last, state.quiet.unwrap_or_default());
                 let order = last.iter().map(|read| read.op.id()).collect();
-                Verdict::Linearizable(Witness { orders: vec![Linearization { key: key.clone(), order }] })
+                Verdict::ordered(key.clone(), order)
             }
             Err(why) => {
                 pending.extend(state.quiet.and(key.clone()));

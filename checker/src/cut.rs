@@ -22,6 +22,7 @@ use rustc_hash::FxHashMap;
 use thiserror::Error;
 
 use crate::convert::Explicit;
+use crate::history::is_read;
 use crate::history::{
     Event, EventKind, History, HistoryError, NEVER, Nanos, OpId, Operation, Outcome, Process, Value,
 };
@@ -179,45 +180,31 @@ struct Span<'c> {
 
 impl Span<'_> {
     fn is_before(&self, index: u64) -> bool {
-        let early = self.cut.from.is_some_and(|from| self.times[&index] < from);
-        early
-            || self
-                .cut
-                .indexes
-                .as_ref()
-                .is_some_and(|range| index < *range.start())
+        let Cut { from, indexes, .. } = self.cut;
+        from.is_some_and(|from| self.times[&index] < from)
+            || indexes.as_ref().is_some_and(|range| index < *range.start())
     }
 
     fn is_after(&self, index: u64) -> bool {
-        let late = self.cut.to.is_some_and(|to| self.times[&index] > to);
-        let beyond = self
-            .cut
-            .indexes
-            .as_ref()
-            .is_some_and(|range| index > *range.end());
+        let Cut { to, indexes, .. } = self.cut;
+        let late = to.is_some_and(|to| self.times[&index] > to);
+        let beyond = indexes.as_ref().is_some_and(|range| index > *range.end());
         late || beyond && self.last_instant.is_none_or(|last| self.times[&index] > last)
     }
 }
 
 /// Whether an operation may have changed the state. Unknown functions are assumed to.
 fn may_change(operation: Operation<'_>) -> bool {
-    if operation.outcome() == Outcome::Fail {
-        return false;
-    }
-    !matches!(operation.f(), "get" | "read" | "r")
+    operation.outcome() != Outcome::Fail && !is_read(operation.f())
 }
 
 /// Whether an operation certainly replaced the whole value.
 fn replaces(operation: Operation<'_>, model: ModelName) -> bool {
-    let register = matches!(
-        model,
-        ModelName::Register | ModelName::CasRegister | ModelName::Kv
-    );
     let whole = matches!(
         Function::named(operation.f()),
         Some(Function::Set | Function::Delete)
     );
-    register && whole && operation.outcome() == Outcome::Ok
+    model.is_register() && whole && operation.outcome() == Outcome::Ok
 }
 
 /// Removes weakened operations that no kept operation can have observed.
@@ -226,10 +213,10 @@ fn replaces(operation: Operation<'_>, model: ModelName) -> bool {
 /// linearization puts those operations after W, so they cannot observe anything that completed before W was
 /// invoked.
 fn remove_replaced(history: &History, model: ModelName, fates: &mut [Fate]) {
-    let place = |op: Operation<'_>| op.record().invoked;
+    let place = |op: Operation<'_>| op.start();
     let mut horizons: FxHashMap<Option<Value>, u32> = FxHashMap::default();
     for operation in history.operations() {
-        if fates[operation.id().0 as usize] == Fate::Kept && operation.record().completed != NEVER {
+        if fates[operation.id().0 as usize] == Fate::Kept && operation.end() != NEVER {
             let horizon = horizons.entry(operation.key()).or_insert(u32::MAX);
             *horizon = (*horizon).min(place(operation));
         }
@@ -239,7 +226,7 @@ fn remove_replaced(history: &History, model: ModelName, fates: &mut [Fate]) {
     for operation in history.operations().filter(|op| replaces(*op, model)) {
         let key = operation.key();
         let weakened = fates[operation.id().0 as usize] == Fate::Weakened;
-        if weakened && operation.record().completed < horizon(&key) {
+        if weakened && operation.end() < horizon(&key) {
             let latest = replaced.entry(key).or_insert(0);
             *latest = (*latest).max(place(operation));
         }
@@ -247,7 +234,7 @@ fn remove_replaced(history: &History, model: ModelName, fates: &mut [Fate]) {
     for operation in history.operations() {
         let fate = &mut fates[operation.id().0 as usize];
         let by = replaced.get(&operation.key());
-        if *fate == Fate::Weakened && by.is_some_and(|&by| operation.record().completed < by) {
+        if *fate == Fate::Weakened && by.is_some_and(|&by| operation.end() < by) {
             *fate = Fate::Removed;
         }
     }

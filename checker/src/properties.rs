@@ -205,7 +205,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
     let domain = registers(init.clone());
     domain
         .validate(history)
-        .unwrap_or_else(|(_, flaw)| panic!("{context}: {flaw}"));
+        .unwrap_or_else(|error| panic!("{context}: {error}"));
     let subhistories = whole(history);
     let moments = subhistories.moments(history, 0);
     let legal = brute_force::explains(&domain, &moments).expect("small enough for the oracle");

@@ -11,7 +11,7 @@ mod total_queue;
 
 use std::time::Instant;
 
-use crate::history::{Flaw, History, HistoryError, Operation};
+use crate::history::{History, HistoryError, Operation};
 use crate::model::{CheckError, model_of};
 use crate::verdict::{CheckOptions, ModelName};
 
@@ -39,18 +39,8 @@ pub fn check(history: &History, options: &CheckOptions) -> Result<BrokerAnalysis
     Ok(result)
 }
 
-fn unknown_function(operation: Operation<'_>, model: ModelName, known: &[&str]) -> HistoryError {
-    let flaw = Flaw::unknown_function(operation.f(), model, known.join(", "));
-    operation.history.malformed(operation.id(), flaw)
-}
-
 fn wrong_value(operation: Operation<'_>, wanted: &'static str) -> HistoryError {
-    let flaw = Flaw::wrong_value(
-        operation.f(),
-        wanted,
-        format!("{} -> {}", operation.input(), operation.output()),
-    );
-    operation.history.malformed(operation.id(), flaw)
+    operation.wrong_value(wanted, format!("{} -> {}", operation.input(), operation.output()))
 }
 
 /// The error for a message that `again` publishes after `first` did.
@@ -60,5 +50,5 @@ fn not_unique(again: Operation<'_>, first: Operation<'_>) -> HistoryError {
          of its operation",
         first.line()
     );
-    again.history.malformed(again.id(), Flaw::Field(problem))
+    again.refuse(problem)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::findings::{BrokerAnalysis, Described, Findings, Names};
-use super::{unknown_function, wrong_value};
+use super::wrong_value;
 use crate::history::{History, HistoryError, OpId, Operation, Outcome, Value};
 use crate::verdict::{BrokerAnomaly, ModelName};
 
@@ -54,13 +54,7 @@ impl Queue {
             }
             ("drain", Outcome::Info, _) => self.blind = usize::MAX,
             ("drain", ..) => return Err(wrong_value(operation, "no argument and returns a list of values")),
-            _ => {
-                return Err(unknown_function(
-                    operation,
-                    ModelName::TotalQueue,
-                    &["enqueue", "dequeue", "drain"],
-                ));
-            }
+            _ => return Err(operation.unknown_function(ModelName::TotalQueue, "enqueue, dequeue, drain")),
         }
         Ok(())
     }
@@ -77,21 +71,14 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, HistoryError> {
     let mut outstanding = None;
     for (key, queue) in &queues {
         let mut missing = Vec::new();
-        for (
-            value,
-            Tally {
-                attempts,
-                enqueues,
-                dequeues,
-            },
-        ) in &queue.values
-        {
-            let expected = dequeues.len().min(*attempts);
+        for (value, tally) in &queue.values {
+            let (attempts, enqueues, dequeues) = (tally.attempts, &tally.enqueues, &tally.dequeues);
+            let expected = dequeues.len().min(attempts);
             attempted += attempts;
             confirmed += enqueues.len();
             delivered += expected;
             recovered += expected.saturating_sub(enqueues.len());
-            let surplus = if *attempts == 0 {
+            let surplus = if attempts == 0 {
                 &mut unexpected
             } else {
                 &mut duplicated

@@ -50,10 +50,7 @@ fn keys<'a>(history: &'a History, options: &CheckOptions) -> Result<(ModelName, 
         .filter(|op| !is_read(op.f()) && op.outcome() != Outcome::Fail);
     if model == ModelName::Set {
         let domain = Set::domain(&Value::Nil).map_err(|problem| CheckError::Init { model, problem })?;
-        let domain = domain.map(Builtin::Set);
-        domain
-            .validate(history)
-            .map_err(|(op, flaw)| history.malformed(op, flaw))?;
+        domain.map(Builtin::Set).validate(history)?;
     } else if model != ModelName::Kv || !writes.all(|op| op.f() == "set" && written.insert(op.key())) {
         let problem =
             format!("durable applies to sets and to keys that are set once, not to this history of {model}");

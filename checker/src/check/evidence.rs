@@ -56,12 +56,12 @@ where
         .operations()
         .filter(|op| !is_read(op.f()) && op.outcome() != Outcome::Fail && op.input() != *init)
     {
-        first_writes.entry(op.key_word()).or_insert(op.record().invoked);
+        first_writes.entry(op.key_word()).or_insert(op.start());
     }
     observations().all(|read| {
         first_writes
             .get(&read.key_word())
-            .is_none_or(|&write| write > read.record().completed)
+            .is_none_or(|&write| write > read.end())
     })
 }
 
@@ -71,7 +71,7 @@ fn reads_come_first(history: &History) -> bool {
         .operations()
         .filter(|&op| observes(op) && op.outcome() == Outcome::Ok);
     let first_write = history.operations().find(|&op| !observes(op));
-    first_write.is_some_and(|write| observations.all(|read| read.record().completed < write.record().invoked))
+    first_write.is_some_and(|write| observations.all(|read| read.precedes(write)))
 }
 
 /// Whether the result of a successful operation depends on the state.
@@ -83,7 +83,7 @@ fn observes(operation: Operation<'_>) -> bool {
     match operation.f() {
         "txn" | "write" | "append" => [operation.input(), operation.output()]
             .iter()
-            .any(|steps| steps.as_list().unwrap_or_default().iter().any(is_read)),
+            .any(|steps| steps.items().iter().any(is_read)),
         "delete" | "del" => operation.history.header().other.contains_key(DELETE_RESULTS),
         "set" | "put" | "w" | "add" | "broadcast" | "enqueue" | "transfer" => false,
         _ => true,

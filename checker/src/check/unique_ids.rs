@@ -3,13 +3,12 @@
 use rustc_hash::FxHashMap;
 
 use crate::explain::{own_terms, reported};
-use crate::history::{Flaw, History, HistoryError, Outcome};
+use crate::history::{History, HistoryError, Outcome};
 use crate::verdict::{Analysis, Anomaly, Limit, ModelName, Verdict, Witness};
 
 pub(super) fn check(history: &History) -> Result<Analysis, HistoryError> {
     if let Some(other) = history.operations().find(|operation| operation.f() != "generate") {
-        let flaw = Flaw::unknown_function(other.f(), ModelName::UniqueIds, "generate");
-        return Err(history.malformed(other.id(), flaw));
+        return Err(other.unknown_function(ModelName::UniqueIds, "generate"));
     }
     let mut holders = FxHashMap::default();
     let generated = history

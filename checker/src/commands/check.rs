@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use checker::broker::{self, BrokerAnalysis};
-use checker::history::{Header, History, HistoryError, RunParts, Value};
+use checker::history::{Header, History, HistoryError, RunParts};
 use checker::transactions::ConsistencyModel;
 use checker::{
-    Analysis, Audit, CheckError, CheckOptions, Limit, ModelName, Monitor, SetFull, Stale, StaleBound,
-    StaleLimits, Validity, Verdict, Violations, check, check_convergence, check_visibility, comments,
-    model_of, pn_counter, refuse_other_shapes, set_full, stale_bound, subkeys, unique_ids, untested,
+    Analysis, Audit, CheckError, CheckOptions, Limit, ModelName, Monitor, Stale, StaleLimits, Validity,
+    Verdict, Violations, check, check_convergence, check_visibility, comments, model_of, pn_counter,
+    refuse_other_shapes, set_full, stale_bound, subkeys, unique_ids, untested,
 };
 use clap::Args;
 use serde::Serialize;
@@ -21,8 +21,11 @@ use super::conventions::{Choice, implied_checker, is_eventual_counter};
 use super::doubts::Checked;
 use super::input::{Assumptions, Reading};
 use super::limits::{Limits, in_order};
+use super::measures::Measure;
 use super::measures::{self, Question};
-use super::output::{Output, explain_verdict, failed, json_line, printed, verdict_line};
+use super::note;
+use super::output::explain_analysis;
+use super::output::{Output, failed, json_line, printed, verdict_line};
 use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
 use super::{INTERNAL, about, complain, hints, inform, refuse, warn};
@@ -173,7 +176,7 @@ impl Check {
             results.add(file, &report.checked);
         }
         match checked {
-            Ok(Ok(report)) => printed(self.tell(file, &report), report.checked.exit_code()),
+            Ok(Ok(report)) => printed(self.tell(file, &report), report.checked.valid().exit_code()),
             Ok(Err(problem)) => refuse(problem),
             Err(_) => {
                 complain(format_args!(
@@ -372,7 +375,7 @@ impl Check {
         let audit = |found: Result<Audit, HistoryError>| {
             let found = found?;
             let sentence = measures::audit_sentence(&found, question);
-            Ok(CheckResult::Audit(Explained::new(found, sentence)))
+            Ok(CheckResult::measured(Measure::Audit(found), sentence))
         };
         let checked = match question {
             Question::Linearizable => return self.by_inferred_model(history, options),
@@ -388,7 +391,7 @@ impl Check {
                 let found = set_full(history, stale).map_err(CheckError::from);
                 found.map(|found| {
                     let sentence = measures::set_sentence(&found);
-                    CheckResult::Set(Explained::new(found, sentence))
+                    CheckResult::measured(Measure::Set(found), sentence)
                 })
             }
             Question::StaleBound => {
@@ -398,7 +401,7 @@ impl Check {
                 };
                 stale_bound(history, options, bounds).map(|found| {
                     let sentence = measures::staleness_sentence(&found, &self.bounds);
-                    CheckResult::Staleness(Explained::new(found, sentence))
+                    CheckResult::measured(Measure::Staleness(found), sentence)
                 })
             }
             Question::UniqueIds => audit(unique_ids(history)),
@@ -496,9 +499,6 @@ impl Check {
         verdict_line(&mut out, file, checked.valid(), checked, self.json)?;
         out.flush()?;
         report.warnings.iter().for_each(|warning| warn(file, warning));
-        if let Some(sentence) = checked.sentence().filter(|_| !self.quiet) {
-            inform(format_args!("{}: {sentence}", file.display()));
-        }
         match checked {
             _ if self.quiet => checked.limits().iter().for_each(|note| warn(file, note)),
             CheckResult::Visibility {
@@ -510,48 +510,24 @@ impl Check {
                 converged
                     .iter()
                     .filter(|time| !notes.contains(time))
-                    .for_each(|time| inform(format_args!("{}: {time}", file.display())));
+                    .for_each(|time| note(file, time));
                 notes.iter().for_each(|note| warn(file, note));
                 explain_analysis(file, analysis);
             }
             CheckResult::Operations(analysis) => explain_analysis(file, analysis),
             CheckResult::Transactions(analysis) => transactions::explain_anomalies(file, analysis),
             CheckResult::Broker(result) => explain_findings(file, result),
-            _ if self.json => {}
-            CheckResult::Set(found) => out.write_all(measures::set_table(&found.result).as_bytes())?,
-            CheckResult::Staleness(found) => {
-                out.write_all(measures::staleness_table(&found.result).as_bytes())?;
+            CheckResult::Measured { result, sentence } => {
+                sentence.iter().for_each(|sentence| note(file, sentence));
+                if !self.json {
+                    out.write_all(result.table().as_bytes())?;
+                }
             }
-            CheckResult::Audit(found) => out.write_all(measures::audit_table(&found.result).as_bytes())?,
         }
         for hint in report.hints.iter().filter(|_| !self.quiet) {
-            inform(format_args!("{}: {hint}", file.display()));
+            note(file, hint);
         }
         out.flush()
-    }
-}
-
-fn explain_analysis(file: &Path, analysis: &Analysis) {
-    if analysis.init_guessed {
-        inform(format_args!(
-            "{}: assumed the initial value {}; use --init to override",
-            file.display(),
-            analysis.init
-        ));
-    }
-    explain_verdict(file, &analysis.verdict);
-    for note in &analysis.notes {
-        inform(format_args!("{}: {note}", file.display()));
-    }
-    if !analysis.illegal_keys.is_empty() {
-        let keys: Vec<String> = analysis.illegal_keys.iter().map(Value::to_string).collect();
-        inform(format_args!(
-            "{}: violations on {} of {} keys: {}",
-            file.display(),
-            keys.len(),
-            analysis.subhistories,
-            keys.join(", ")
-        ));
     }
 }
 
@@ -626,41 +602,19 @@ enum CheckResult {
         converged: Option<String>,
     },
     Broker(BrokerAnalysis),
-    Set(Explained<SetFull>),
-    Staleness(Explained<StaleBound>),
-    Audit(Explained<Audit>),
-}
-
-/// The result of a single-pass checker, with the reason why it is not valid.
-#[derive(Serialize)]
-struct Explained<T> {
-    #[serde(flatten)]
-    result: Box<T>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sentence: Option<String>,
-}
-
-impl<T> Explained<T> {
-    fn new(result: T, sentence: Option<String>) -> Explained<T> {
-        Explained {
-            result: Box::new(result),
-            sentence,
-        }
-    }
+    /// The result of a single-pass checker, with the reason why it is not valid.
+    Measured {
+        #[serde(flatten)]
+        result: Box<Measure>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        sentence: Option<String>,
+    },
 }
 
 impl CheckResult {
-    /// The explanation, if the result is that of a single-pass checker. The other results contain their own.
-    fn sentence(&self) -> Option<&str> {
-        match self {
-            CheckResult::Operations(_)
-            | CheckResult::Transactions(_)
-            | CheckResult::Visibility { .. }
-            | CheckResult::Broker(_) => None,
-            CheckResult::Set(found) => found.sentence.as_deref(),
-            CheckResult::Staleness(found) => found.sentence.as_deref(),
-            CheckResult::Audit(found) => found.sentence.as_deref(),
-        }
+    fn measured(result: Measure, sentence: Option<String>) -> CheckResult {
+        let result = Box::new(result);
+        CheckResult::Measured { result, sentence }
     }
 
     /// What a valid verdict does not show.
@@ -689,17 +643,7 @@ impl CheckResult {
             }
             CheckResult::Transactions(found) => found.valid,
             CheckResult::Broker(found) => found.analysis.verdict.valid(),
-            CheckResult::Set(found) => found.result.valid,
-            CheckResult::Staleness(found) => found.result.valid,
-            CheckResult::Audit(found) => found.result.valid,
-        }
-    }
-
-    fn exit_code(&self) -> u8 {
-        match self.valid() {
-            Validity::True => 0,
-            Validity::False => 1,
-            Validity::Unknown => 2,
+            CheckResult::Measured { result, .. } => result.valid(),
         }
     }
 }

@@ -137,14 +137,8 @@ fn refuse_other_groups(history: &History, options: &CheckOptions, size: usize) -
     }
     let is_read = |step: &&Value| step.as_list().and_then(|step| step.first()?.as_str()) == Some("r");
     history.operations().try_for_each(|operation| {
-        match operation
-            .input()
-            .as_list()
-            .unwrap_or_default()
-            .iter()
-            .filter(is_read)
-            .count()
-        {
+        let input = operation.input();
+        match input.as_list().unwrap_or_default().iter().filter(is_read).count() {
             keys if keys == 0 || keys == size => Ok(()),
             keys => Err(format!(
                 "line {} reads {keys} keys, but --group-size is {size}",

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use checker::history::{History, Nanos, Outcome};
 use checker::{Analysis, Asked, CoreOperation, Counterexample, Verdict, timeline};
 use clap::Args;
+use itertools::Itertools;
 
 use super::input::CheckedInput;
 use super::output::text_to;
@@ -80,10 +81,7 @@ fn violation(history: &History, analysis: &Analysis, found: &Counterexample) -> 
     );
     text.push_str(&timeline(history, found));
     if !found.cycle.is_empty() {
-        let _ = writeln!(
-            text,
-            "\nDependency cycle (each operation must precede the next, and the last the first):\n"
-        );
+        text += "\nDependency cycle (each operation must precede the next, and the last the first):\n\n";
         for edge in &found.cycle {
             let _ = writeln!(text, "  #{} before #{}: {}", edge.from.0, edge.to.0, edge.because);
         }
@@ -119,25 +117,19 @@ fn left_out(found: &Counterexample, asked: Asked) -> String {
         1 => Some("one read".to_owned()),
         more => Some(format!("{more} reads")),
     };
-    let free = match (found.weakened, asked) {
-        (0, _) => None,
-        (1, Asked::Sequential) => {
-            Some("one write (the violation holds whether or not it took effect)".to_owned())
+    let free = (found.weakened > 0).then(|| {
+        let (writes, they) = match found.weakened {
+            1 => ("one write".to_owned(), "it"),
+            more => (format!("{more} writes"), "they"),
+        };
+        match asked {
+            Asked::Sequential => format!("{writes} (the violation holds whether or not {they} took effect)"),
+            _ => format!("{writes} (the violation holds whenever {they} took effect, if ever)"),
         }
-        (1, _) => Some("one write (the violation holds whenever it took effect, if ever)".to_owned()),
-        (more, Asked::Sequential) => Some(format!(
-            "{more} writes (the violation holds whether or not they took effect)"
-        )),
-        (more, _) => Some(format!(
-            "{more} writes (the violation holds whenever they took effect, if ever)"
-        )),
-    };
-    match (looked, free) {
-        (None, None) => String::new(),
-        (looked, free) => {
-            let both: Vec<String> = looked.into_iter().chain(free).collect();
-            format!(" Omitted: {}.", both.join("; "))
-        }
+    });
+    match looked.into_iter().chain(free).join("; ") {
+        both if both.is_empty() => both,
+        both => format!(" Omitted: {both}."),
     }
 }
 
@@ -153,8 +145,7 @@ fn table(history: &History, found: &Counterexample, asked: Asked) -> String {
     let width = |column: usize| {
         rows.iter()
             .map(|row| row[column].chars().count())
-            .max()
-            .unwrap_or(0)
+            .fold(0, usize::max)
     };
     let widths: Vec<usize> = (0..8).map(width).collect();
     let mut text = String::new();

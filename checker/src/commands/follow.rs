@@ -17,7 +17,8 @@ use nix::sys::signal::{SigSet, Signal};
 
 use super::input::Rules;
 use super::limits::{self, Limits};
-use super::output::{explain_verdict, printed, verdict_line};
+use super::output::explain_analysis;
+use super::output::{printed, verdict_line};
 use super::transactions::Flags;
 
 #[derive(Debug, Args)]
@@ -77,10 +78,7 @@ impl Follow {
             self.json,
         );
         if !self.quiet {
-            explain_verdict(file, verdict);
-            for note in &analysis.notes {
-                super::inform(format_args!("{}: {note}", file.display()));
-            }
+            explain_analysis(file, &analysis);
         }
         Ok(printed(written, verdict.exit_code()))
     }

@@ -174,13 +174,7 @@ impl Generate {
 
     /// Rejects options that would have no effect, such as a bug that cannot occur or `--share` without a bug.
     fn fit(&self) -> Result<(), &'static str> {
-        let Mix {
-            get,
-            set,
-            cas,
-            append,
-            delete,
-        } = self.mix();
+        let mix = self.mix();
         let is_tuned = self.values.is_some() || self.share.is_some() || self.rest != 0.0 || self.clock != 1;
         match self.bug {
             _ if self.model != Simulated::Kv && (self.mix.is_some() || self.bug == Wrong::SplitCas) => {
@@ -194,11 +188,11 @@ impl Generate {
             }
             Wrong::None if self.share.is_some() => Err("--share requires --bug"),
             Wrong::None if self.bug_after.is_some() => Err("--bug-after requires --bug"),
-            Wrong::StaleReads if get == 0 => Err("--bug stale-reads needs get in --mix"),
-            Wrong::LostUpdates if set + cas + append + delete == 0 => {
+            Wrong::StaleReads if mix.get == 0 => Err("--bug stale-reads needs get in --mix"),
+            Wrong::LostUpdates if mix.set + mix.cas + mix.append + mix.delete == 0 => {
                 Err("--bug lost-updates needs a writing function in --mix")
             }
-            Wrong::SplitCas if cas == 0 => Err("--bug split-cas needs cas in --mix"),
+            Wrong::SplitCas if mix.cas == 0 => Err("--bug split-cas needs cas in --mix"),
             _ => Ok(()),
         }
     }

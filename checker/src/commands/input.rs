@@ -96,7 +96,7 @@ impl Reading {
         if parts.iter().any(Result::is_ok) {
             let empty = parts.extract_if(.., |part| part.as_ref().is_err_and(Unread::is_empty));
             for unread in empty.filter_map(Result::err) {
-                inform(format_args!("warning: {}; it is skipped", unread.into_message()));
+                inform(format_args!("warning: {unread}; it is skipped"));
             }
         }
         merge(parts.into_iter().collect::<Result<_, _>>()?)
@@ -214,23 +214,22 @@ impl Assumptions {
         if self.rules.model == Some(Choice::UnorderedQueue) {
             history.declare("queue", "bag".into());
         }
-        if let Some(promise) = self.promise {
-            if model_of(&history, &self.options()).ok() != Some(ModelName::BrokerQueue) {
-                return Err(about(
-                    &history,
-                    "--promise applies only to model broker-queue; remove it",
-                ));
+        let promise = self.promise.map(|promise| promise.to_string().into());
+        let brokers = [
+            (QueuePromise::HEADER_FIELD, promise, ModelName::BrokerQueue),
+            (
+                checker::RETENTION,
+                self.retention.then(|| true.into()),
+                ModelName::KafkaLog,
+            ),
+        ];
+        for (field, value, model) in brokers {
+            let Some(value) = value else { continue };
+            if model_of(&history, &self.options()).ok() != Some(model) {
+                let problem = format!("--{field} applies only to model {model}; remove it");
+                return Err(about(&history, problem));
             }
-            history.declare(QueuePromise::HEADER_FIELD, promise.to_string().into());
-        }
-        if self.retention {
-            if model_of(&history, &self.options()).ok() != Some(ModelName::KafkaLog) {
-                return Err(about(
-                    &history,
-                    "--retention applies only to model kafka-log; remove it",
-                ));
-            }
-            history.declare(checker::RETENTION, true.into());
+            history.declare(field, value);
         }
         if !is_literal {
             history = self.replies.apply(history, &self.options())?;
@@ -247,13 +246,11 @@ impl Assumptions {
         }
         let model = model_of(history, &self.options()).map_err(|error| error.to_string())?;
         self.rules.fit(model).map_err(|problem| about(history, problem))?;
-        let registers = matches!(
-            model,
-            ModelName::Register | ModelName::CasRegister | ModelName::Kv
-        );
         let problem = match self.cas_fail {
             None => return Ok(()),
-            Some(_) if !registers => format!("--cas-fail does not apply to model {model}; remove it"),
+            Some(_) if !model.is_register() => {
+                format!("--cas-fail does not apply to model {model}; remove it")
+            }
             Some(_) if history.dialect() == Form::Ordeal => {
                 "--cas-fail applies only to imported histories; in JSON Lines, \"error\":\"mismatch\" \
                  marks a cas that saw another value, and --mismatch-error names other errors that do"
@@ -284,7 +281,7 @@ impl Input {
             return Err("this --model is available only in `checker check`".to_owned());
         }
         let history = self.reading.open(&[&self.file], memory_limit);
-        history.map_err(Unread::into_message)
+        history.map_err(|unread| unread.to_string())
     }
 
     /// Opens the history, after checking that `output` would not overwrite it.

@@ -4,6 +4,7 @@ use std::fmt::{Display, Write as _};
 
 use checker::{Audit, Duplicate, Element, ModelName, Quantiles, SetFull, StaleBound, Validity};
 use clap::{Args, ValueEnum};
+use serde::Serialize;
 
 use super::limits::duration;
 use super::printable;
@@ -84,6 +85,33 @@ fn milliseconds(text: &str) -> Result<f64, String> {
         .or_else(|| Some(duration(text).ok()?.as_nanos() as f64 / 1e6));
     let number = number.filter(|number: &f64| number.is_finite() && *number >= 0.0);
     number.ok_or_else(|| "expected a number of milliseconds, or a duration such as 2s".to_owned())
+}
+
+/// The result of a single-pass checker.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum Measure {
+    Set(SetFull),
+    Staleness(StaleBound),
+    Audit(Audit),
+}
+
+impl Measure {
+    pub(crate) fn valid(&self) -> Validity {
+        match self {
+            Measure::Set(found) => found.valid,
+            Measure::Staleness(found) => found.valid,
+            Measure::Audit(found) => found.valid,
+        }
+    }
+
+    pub(crate) fn table(&self) -> String {
+        match self {
+            Measure::Set(found) => set_table(found),
+            Measure::Staleness(found) => staleness_table(found),
+            Measure::Audit(found) => audit_table(found),
+        }
+    }
 }
 
 fn named(element: &Element) -> String {

@@ -30,6 +30,7 @@ use std::io::Write;
 
 use checker::history::{History, abridged};
 use clap::{CommandFactory, Subcommand};
+use itertools::Itertools;
 
 pub(crate) use short::SHORT_HELP;
 
@@ -146,6 +147,11 @@ pub(crate) fn complain(problem: impl std::fmt::Display) {
     inform(format_args!("checker: {problem}"));
 }
 
+/// Prints a line about a file on stderr.
+fn note(file: &std::path::Path, line: impl std::fmt::Display) {
+    inform(format_args!("{}: {line}", file.display()));
+}
+
 /// Prints a warning on stderr about a verdict that may mislead.
 fn warn(file: &std::path::Path, warning: impl std::fmt::Display) {
     inform(format_args!("warning: {}: {warning}", file.display()));
@@ -171,5 +177,5 @@ pub(crate) fn printable(line: &str) -> String {
 
 /// [`printable`] for a text of several lines.
 pub(crate) fn printable_lines(text: &str) -> String {
-    text.split('\n').map(printable).collect::<Vec<_>>().join("\n")
+    text.split('\n').map(printable).join("\n")
 }

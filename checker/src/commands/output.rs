@@ -5,13 +5,16 @@ use std::io::{self, BufWriter, ErrorKind, Seek, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
+use checker::Analysis;
 use checker::history::{Event, Header, History, Writer};
 use checker::{Validity, Verdict};
+use itertools::Itertools;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::linkat;
 use serde::Serialize;
 
-use super::{BAD_INPUT, INTERNAL, complain, inform};
+use super::note;
+use super::{BAD_INPUT, INTERNAL, complain};
 
 /// A file being written, or standard output.
 ///
@@ -120,6 +123,15 @@ pub(crate) fn json_line(out: &mut impl Write, file: &Path, found: &impl Serializ
     writeln!(out)
 }
 
+/// The word that `checker check` prints for a verdict.
+pub(crate) fn verdict_word(valid: Validity) -> &'static str {
+    match valid {
+        Validity::True => "legal",
+        Validity::False => "illegal",
+        Validity::Unknown => "unknown",
+    }
+}
+
 /// Writes the verdict and the file name, or with `json` the full result.
 pub(crate) fn verdict_line(
     out: &mut impl Write,
@@ -131,20 +143,35 @@ pub(crate) fn verdict_line(
     if json {
         return json_line(out, file, found);
     }
-    let word = match valid {
-        Validity::True => "legal",
-        Validity::False => "illegal",
-        Validity::Unknown => "unknown",
-    };
-    writeln!(out, "{word}\t{}", file.display())
+    writeln!(out, "{}\t{}", verdict_word(valid), file.display())
 }
 
 /// Says on stderr why a history is invalid or unknown, if it is.
 pub(crate) fn explain_verdict(file: &Path, verdict: &Verdict) {
     match verdict {
         Verdict::Linearizable(_) => {}
-        Verdict::Illegal(found) => inform(format_args!("{}: {}", file.display(), found.sentence)),
-        Verdict::Unknown(limit) => inform(format_args!("{}: {limit}", file.display())),
+        Verdict::Illegal(found) => note(file, &found.sentence),
+        Verdict::Unknown(limit) => note(file, limit),
+    }
+}
+
+/// Like [`explain_verdict`], with what the check assumed and what else it found.
+pub(crate) fn explain_analysis(file: &Path, analysis: &Analysis) {
+    let Analysis {
+        init, illegal_keys, ..
+    } = analysis;
+    if analysis.init_guessed {
+        note(
+            file,
+            format!("assumed the initial value {init}; use --init to override"),
+        );
+    }
+    explain_verdict(file, &analysis.verdict);
+    analysis.notes.iter().for_each(|line| note(file, line));
+    if !illegal_keys.is_empty() {
+        let (count, all) = (illegal_keys.len(), analysis.subhistories);
+        let keys = illegal_keys.iter().join(", ");
+        note(file, format!("violations on {count} of {all} keys: {keys}"));
     }
 }
 

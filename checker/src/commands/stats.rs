@@ -35,7 +35,7 @@ impl Stats {
         let history = self
             .reading
             .open(&[&self.file], None)
-            .map_err(super::unread::Unread::into_message)?;
+            .map_err(|unread| unread.to_string())?;
         let stats = Counted::of(&history);
         let text = if self.json {
             serde_json::to_string(&stats).expect("counts are JSON") + "\n"

@@ -10,9 +10,10 @@ use checker::transactions::{
 };
 use checker::{Analysis, CheckError, CheckOptions, Eventual, ModelName, Visibility};
 use clap::Args;
+use itertools::Itertools;
 
-use super::inform;
 use super::limits::in_order;
+use super::note;
 
 /// The header's field for the consistency model that a run was checked against.
 const RECORDED: &str = "consistency";
@@ -400,7 +401,7 @@ pub(crate) fn explain_anomalies(file: &Path, analysis: &TransactionAnalysis) {
         lines.extend(named.map(|txn| {
             format!(
                 "  T{} = {} (process {}, event {})",
-                txn.id.0, txn.said, txn.process, txn.index
+                txn.id, txn.said, txn.process, txn.index
             )
         }));
     }
@@ -410,10 +411,7 @@ pub(crate) fn explain_anomalies(file: &Path, analysis: &TransactionAnalysis) {
             format!("{} ({}{allowed})", found.kind, found.count)
         });
         lines.push(format!("found {}", counts.collect::<Vec<_>>().join(", ")));
-        let names: Vec<String> = analysis.not.iter().map(ToString::to_string).collect();
-        lines.push(format!("therefore not {}", names.join(", not ")));
+        lines.push(format!("therefore not {}", analysis.not.iter().join(", not ")));
     }
-    for line in lines {
-        inform(format_args!("{}: {line}", file.display()));
-    }
+    lines.iter().for_each(|line| note(file, line));
 }

@@ -4,29 +4,17 @@ use checker::history::{Flaw, HistoryError};
 use checker::{Analysis, Limit, Verdict};
 
 /// Why a history was not read.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display, derive_more::From)]
 pub(crate) enum Unread {
     Refused(String),
+    #[from]
     Failed(HistoryError),
-}
-
-impl From<HistoryError> for Unread {
-    fn from(error: HistoryError) -> Unread {
-        Unread::Failed(error)
-    }
 }
 
 impl Unread {
     pub(crate) fn is_empty(&self) -> bool {
         let endings = [": the table has no rows", ": the history is empty"];
         matches!(self, Unread::Failed(error) if endings.iter().any(|it| error.to_string().ends_with(it)))
-    }
-
-    pub(crate) fn into_message(self) -> String {
-        match self {
-            Unread::Refused(message) => message,
-            Unread::Failed(error) => error.to_string(),
-        }
     }
 
     /// Turns a read that reached the memory limit into an unknown verdict. Any other failure becomes an error
@@ -37,7 +25,7 @@ impl Unread {
             flaw: flaw @ Flaw::MemoryLimit(_),
         }) = &self
         else {
-            return Err(self.into_message());
+            return Err(self.to_string());
         };
         let why = format!("reading stopped at line {}: {flaw}", place.line);
         Ok(Analysis::new(Verdict::Unknown(Limit::GivenUp { why }), "", 0))

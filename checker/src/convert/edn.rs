@@ -3,10 +3,9 @@
 use std::io::{self, BufWriter, Write};
 
 use rustc_hash::FxHashMap;
-use serde::Serialize;
 
 use super::{ConvertError, Explicit, Target, bank, hush, without_instants};
-use crate::history::{Event, EventKind, FORM_VERSION, Header, Process, Real, Value};
+use crate::history::{Event, EventKind, Header, Process, Real, Value};
 
 /// Writes a history. The header goes into a comment on the first line, which our own reader understands.
 pub(crate) fn write(history: Explicit, target: Target, out: impl Write) -> Result<(), ConvertError> {
@@ -16,6 +15,8 @@ pub(crate) fn write(history: Explicit, target: Target, out: impl Write) -> Resul
     if header.model.as_deref() == Some("bank") {
         bank::as_in_jepsen(&header, &mut events);
     }
+    // The header goes into a comment, which other readers ignore.
+    let header_line = serde_json::to_string(&header.line()).map_err(io::Error::from)?;
     let mut out = BufWriter::with_capacity(1 << 16, out);
     match target {
         Target::KeyValueLog => {
@@ -26,7 +27,7 @@ pub(crate) fn write(history: Explicit, target: Target, out: impl Write) -> Resul
             }
         }
         Target::EdnVector => {
-            comment(&mut out, &header)?;
+            writeln!(out, "; ordeal {header_line}")?;
             for (at, event) in events.iter().enumerate() {
                 out.write_all(if at == 0 { b"[" } else { b"\n " })?;
                 map(&mut out, event, &header)?;
@@ -34,7 +35,7 @@ pub(crate) fn write(history: Explicit, target: Target, out: impl Write) -> Resul
             out.write_all(if events.is_empty() { b"[]\n" } else { b"]\n" })?;
         }
         Target::EdnLines | Target::JsonLines => {
-            comment(&mut out, &header)?;
+            writeln!(out, "; ordeal {header_line}")?;
             for event in &events {
                 map(&mut out, event, &header)?;
                 out.write_all(b"\n")?;
@@ -43,18 +44,6 @@ pub(crate) fn write(history: Explicit, target: Target, out: impl Write) -> Resul
     }
     out.flush()?;
     Ok(())
-}
-
-fn comment(out: &mut impl Write, header: &Header) -> io::Result<()> {
-    #[derive(Serialize)]
-    struct Numbered<'a> {
-        ordeal: u64,
-        #[serde(flatten)]
-        header: &'a Header,
-    }
-    let ordeal = FORM_VERSION;
-    let json = serde_json::to_string(&Numbered { ordeal, header })?;
-    writeln!(out, "; ordeal {json}")
 }
 
 /// One event as a map, in Jepsen's shape.

@@ -208,15 +208,8 @@ fn grow(events: &mut [Event]) {
 /// # Errors
 /// If two processes do this at the same timestamp, because no total order is then equivalent.
 pub(crate) fn without_instants(events: &mut [Event]) -> Result<(), ConvertError> {
-    let mut from = 0;
-    while from < events.len() {
-        let time = events[from].time;
-        let count = events[from..]
-            .iter()
-            .take_while(|event| event.time == time)
-            .count();
-        let instant = &mut events[from..from + count];
-        from += count;
+    for instant in events.chunk_by_mut(|one, other| one.time == other.time) {
+        let (time, count) = (instant[0].time, instant.len());
         if count == 1 {
             continue;
         }

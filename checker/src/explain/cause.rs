@@ -50,11 +50,9 @@ impl<'a> Facts<'a> {
         if let Some((one, other)) = self.apart(&sight) {
             return Fate::Apart(one, other);
         }
-        let looked = self.iter().filter(|fact| {
-            blocker.before(fact)
-                && fact.operation.record().invoked < until
-                && fact.operation.id() != victim.operation.id()
-        });
+        let looked = self
+            .iter()
+            .filter(|fact| blocker.before(fact) && fact.start() < until && fact.id() != victim.id());
         let looked: Vec<(&Fact<'a>, Sight)> = looked
             .filter_map(|fact| Some((fact, sight(fact.saw.as_ref()?)?)))
             .collect();
@@ -98,9 +96,7 @@ impl<'a> Facts<'a> {
             }
         });
         let quiet = quiet.max()?;
-        let answers = self
-            .iter()
-            .filter(|fact| !fact.changes() && fact.operation.record().invoked > quiet);
+        let answers = self.iter().filter(|fact| !fact.changes() && fact.start() > quiet);
         let answers: Vec<(&Fact<'a>, Sight)> = answers
             .filter_map(|fact| Some((fact, sight(fact.saw.as_ref()?)?)))
             .collect();
@@ -111,7 +107,7 @@ impl<'a> Facts<'a> {
         // The nodes have not diverged if an indeterminate write, taking effect late, could explain the difference.
         let may_explain = |one: &Value, other: &Value| {
             changes()
-                .filter(|fact| fact.operation.record().completed == NEVER)
+                .filter(|fact| fact.end() == NEVER)
                 .any(|fact| match (&fact.made, &fact.added) {
                     (Some(made), _) => made == one || made == other,
                     (None, Some(added)) => holds(one, added) != holds(other, added),
@@ -139,30 +135,27 @@ impl<'a> Facts<'a> {
     /// The search covers the counterexample and the writes of the values that it observed. It returns false if
     /// these are more than [`MOST`].
     pub(super) fn legal_without_comparing(&self, core: &[Fact<'a>], blind: &Fact<'a>, init: &Value) -> bool {
-        let end = core.iter().map(|fact| fact.operation.record().completed).max();
-        let tested = |fact: &Fact<'_>| fact.operation.id() == blind.operation.id();
-        let in_core = |fact: &Fact<'_>| core.iter().any(|one| one.operation.id() == fact.operation.id());
+        let end = core.iter().map(Fact::end).max();
+        let tested = |fact: &Fact<'_>| fact.id() == blind.id();
+        let in_core = |fact: &Fact<'_>| core.iter().any(|one| one.id() == fact.id());
         let wanted = |value: &Value| core.iter().any(|one| one.saw.as_ref() == Some(value));
         let helpers = self.iter().filter(|fact| {
             !in_core(fact)
                 && !tested(fact)
                 && fact.made.as_ref().is_some_and(wanted)
-                && Some(fact.operation.record().invoked) < end
+                && Some(fact.start()) < end
         });
         let others = core.iter().filter(|fact| !tested(fact));
         let must = others.chain([blind]).map(|fact| Step {
-            from: fact.operation.record().invoked,
-            to: fact.operation.record().completed,
-            saw: fact
-                .saw
-                .as_ref()
-                .filter(|_| fact.operation.id() != blind.operation.id()),
+            from: fact.start(),
+            to: fact.end(),
+            saw: fact.saw.as_ref().filter(|_| fact.id() != blind.id()),
             missed: fact.missed.as_ref(),
             made: fact.made.as_ref(),
         });
         // The counterexample treats these writes as indeterminate: they may take effect at any time, or never.
         let may = helpers.map(|fact| Step {
-            from: fact.operation.record().invoked,
+            from: fact.start(),
             to: NEVER,
             saw: fact.saw.as_ref(),
             missed: None,

@@ -1,5 +1,6 @@
 //! Explanations for sets, queues and counters.
 
+use itertools::Itertools;
 use rustc_hash::FxHashSet;
 
 use super::phrases::{Explanation, did};
@@ -47,10 +48,6 @@ fn role(operation: Operation<'_>) -> Role {
     Role::named(operation.f())
 }
 
-fn precedes(one: Operation<'_>, other: Operation<'_>) -> bool {
-    one.record().completed < other.record().invoked
-}
-
 /// The results of a dequeue or of the steps of a drain; nil stands for an empty queue.
 fn dequeued(operation: Operation<'_>) -> Vec<Value> {
     match role(operation) {
@@ -76,7 +73,7 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
     }
 
     fn did(&self, operation: Operation<'_>) -> String {
-        let call = self.domain.call(operation, operation.record().completed != NEVER);
+        let call = self.domain.call(operation, operation.end() != NEVER);
         let call = call.ok().flatten();
         call.map_or_else(String::new, |call| did(&call, operation, &self.words))
     }
@@ -95,9 +92,9 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
 
     /// The initial elements, and those whose add or enqueue was invoked before `time`.
     fn requested_by(&self, time: u32) -> Vec<Value> {
-        let inserts = self.inserts().take_while(|insert| insert.record().invoked < time);
+        let inserts = self.inserts().take_while(|insert| insert.start() < time);
         let init = self.domain.init_value();
-        let initial = init.as_list().unwrap_or_default().iter().cloned();
+        let initial = init.items().iter().cloned();
         initial.chain(inserts.map(Operation::input)).collect()
     }
 
@@ -126,7 +123,7 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
             .flat_map(dequeued)
             .filter(|value| !value.is_nil())
             .collect();
-        let mut requested = self.requested_by(last.record().completed);
+        let mut requested = self.requested_by(last.end());
         values.cold_sort();
         requested.cold_sort();
         let (value, times) = values.chunk_by(Value::eq).find_map(|same| {
@@ -146,7 +143,7 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
             count => format!("only {count} times"),
         };
         let sources = self.inserts().filter(|enqueue| enqueue.input() == *value);
-        let sources = sources.filter(|&enqueue| !precedes(last, enqueue));
+        let sources = sources.filter(|&enqueue| !last.precedes(enqueue));
         let sentence = format!("{what}, but {value} had been enqueued {how_often} by then");
         explanation(sentence, Anomaly::NoOrder, sources.map(Operation::id).collect())
     }
@@ -184,15 +181,18 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
 
     /// An element was still in the queue when a dequeue found it empty, or returned a later element.
     fn dequeued_late(&self) -> Option<Explanation> {
-        let mut enqueues = self.core().filter(|&one| role(one) == Role::Insert);
-        let enqueue = enqueues.next().filter(|_| enqueues.next().is_none())?;
+        let enqueue = self
+            .core()
+            .filter(|&one| role(one) == Role::Insert)
+            .exactly_one()
+            .ok()?;
         let (value, dequeues) = (
             enqueue.input(),
             self.core().filter(|&one| role(one) != Role::Insert),
         );
         let (late, others): (Vec<_>, Vec<_>) = dequeues.partition(|&one| dequeued(one).contains(&value));
         let (early, results, end) = match (&late[..], &others[..]) {
-            (&[late], &[early]) if precedes(early, late) => {
+            (&[late], &[early]) if early.precedes(late) => {
                 let end = format!("{value} was dequeued only later: {}", self.did(late));
                 (early, dequeued(early), end)
             }
@@ -202,10 +202,10 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
             }
             _ => return None,
         };
-        let (before, later) = if results.contains(&Value::Nil) && precedes(enqueue, early) {
+        let (before, later) = if results.contains(&Value::Nil) && enqueue.precedes(early) {
             ("before the former began".to_owned(), None)
         } else {
-            let requested = self.requested_by(enqueue.record().completed);
+            let requested = self.requested_by(enqueue.end());
             let later = first_missing(&results, &requested).filter(|later| !later.is_nil())?;
             (format!("before {later} was enqueued"), Some(later))
         };
@@ -231,17 +231,17 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
 
     fn impossible_read(&self, read: Operation<'_>) -> Option<Explanation> {
         let (init, seen) = (self.domain.init_value(), returned(read));
-        if let Some(missed) = first_missing(init.as_list().unwrap_or_default(), &seen) {
+        if let Some(missed) = first_missing(init.items(), &seen) {
             let sentence = format!("{}, but {missed} was in the initial value", self.did(read));
             return explanation(sentence, Anomaly::LostWrite, Vec::new());
         }
-        let element = first_missing(&seen, &self.requested_by(read.record().completed))?;
+        let element = first_missing(&seen, &self.requested_by(read.end()))?;
         self.unheard_of(&format!("{}, with {element}", self.did(read)), "added", element)
     }
 
     /// A read lacks an element that an earlier operation added or read.
     fn missed(&self, earlier: Operation<'_>, read: Operation<'_>) -> Option<Explanation> {
-        if role(read) != Role::Query || !precedes(earlier, read) {
+        if role(read) != Role::Query || !earlier.precedes(read) {
             return None;
         }
         let (present, anomaly) = match role(earlier) {
@@ -279,7 +279,7 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
         if role(add) != Role::Insert || role(read) != Role::Query || seen.contains(&missed) {
             return None;
         }
-        let later = first_missing(&seen, &self.requested_by(add.record().completed))?;
+        let later = first_missing(&seen, &self.requested_by(add.end()))?;
         let sentence = format!(
             "{}, with {later} and without {missed}, but {}, before the add of {later} began",
             self.did(read),

@@ -7,6 +7,7 @@
 //! shared memories", 1997, where blocks are called clusters). For a value that only grows, a read that lacks an
 //! element precedes the add of that element.
 
+use itertools::Itertools;
 use petgraph::algo::astar;
 use petgraph::graph::{DiGraph, NodeIndex};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -294,7 +295,7 @@ impl<'a> Constraints<'a> {
     /// The nodes of the shortest cycle, starting with the earliest. Ties go to a cycle that includes the last
     /// completion, because that is the one that could not be linearized.
     fn shortest(&self) -> Option<Vec<usize>> {
-        let completes = |at: usize| self.nodes[at].operation.record().completed;
+        let completes = |at: usize| self.nodes[at].operation.end();
         let known = (0..self.nodes.len()).filter(|&at| self.nodes[at].core);
         let last = known.max_by_key(|&at| completes(at))?;
         let closing = self.graph.edge_indices().filter_map(|edge| {
@@ -304,10 +305,8 @@ impl<'a> Constraints<'a> {
         let mut cycle = closing.min_by_key(|cycle| (cycle.len(), !cycle.contains(&last)))?;
         let first = cycle
             .iter()
-            .enumerate()
-            .min_by_key(|(_, at)| self.nodes[**at].operation.record().invoked)
-            .map_or(0, |(place, _)| place);
-        cycle.rotate_left(first);
+            .position_min_by_key(|&&at| self.nodes[at].operation.start());
+        cycle.rotate_left(first.unwrap_or(0));
         Some(cycle)
     }
 

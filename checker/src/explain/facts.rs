@@ -38,7 +38,7 @@ impl<'a> Fact<'a> {
     /// The fact for an operation, or `None` if the operation carries no information.
     pub(super) fn of<D: Domain>(history: &'a History, domain: &D, op: OpId) -> Option<Fact<'a>> {
         let operation = history.operation(op);
-        let complete = operation.record().completed != NEVER;
+        let complete = operation.end() != NEVER;
         let call = domain.call(operation, complete).ok().flatten()?;
         let effect = Effect::of(domain.name(), &call);
         Some(Fact {
@@ -51,6 +51,20 @@ impl<'a> Fact<'a> {
         })
     }
 
+    pub(super) fn id(&self) -> OpId {
+        self.operation.id()
+    }
+
+    /// The position of its invocation in the checked event order.
+    pub(super) fn start(&self) -> u32 {
+        self.operation.start()
+    }
+
+    /// The position of its completion, or [`NEVER`].
+    pub(super) fn end(&self) -> u32 {
+        self.operation.end()
+    }
+
     /// The value after the operation: the one it wrote, or else the one it saw.
     pub(super) fn left(&self) -> Option<&Value> {
         self.made.as_ref().or(self.saw.as_ref())
@@ -58,7 +72,7 @@ impl<'a> Fact<'a> {
 
     /// Whether it completed before `other` was invoked.
     pub(super) fn before(&self, other: &Fact<'_>) -> bool {
-        self.operation.record().completed < other.operation.record().invoked
+        self.operation.precedes(other.operation)
     }
 
     /// Whether it is a cas that replaced one value with a different one, or may have.
@@ -107,10 +121,7 @@ impl<'a> Facts<'a> {
     /// Whether a set, cas or delete may have taken effect between the two operations. If so, `later` need not
     /// reflect `earlier`.
     pub(super) fn replaced(&self, earlier: &Fact<'a>, later: &Fact<'a>) -> bool {
-        let (from, to) = (
-            earlier.operation.record().invoked,
-            later.operation.record().completed,
-        );
+        let (from, to) = (earlier.start(), later.end());
         self.all.iter().any(|fact| {
             let record = fact.operation.record();
             let replaces =

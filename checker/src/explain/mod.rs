@@ -21,11 +21,12 @@ use crate::model::{Domain, Invocation, Model, ModelFailure, Observed, caught};
 use crate::search::precheck::{self, texts};
 use crate::search::{Budget, Compile, Lead, is_illegal};
 use crate::sort::ColdSort;
-use crate::verdict::{Anomaly, CoreOperation, Counterexample, CycleEdge, Explain, Prefix};
+use crate::verdict::{CoreOperation, Counterexample, CycleEdge, Explain, Prefix};
 use reduce::{Core, reduce, reduce_violation};
 use window::Window;
 
 pub(crate) use own::{rejection_in, reported};
+pub(crate) use reduce::quickxplain;
 pub use timeline::timeline;
 pub(crate) use words::Words;
 pub(crate) use words::own_terms;
@@ -40,7 +41,13 @@ pub(crate) fn explain<D: Compile>(
     how: Explain,
     budget: &Budget,
 ) -> Counterexample {
-    let counterexample = caught(|| tell(history, domain, moments, lead, how, budget));
+    let counterexample = caught(|| match how {
+        Explain::Nothing => unexplained(history, domain, moments),
+        _ => {
+            let core = find_core(history, domain, moments, lead, how, budget);
+            describe(history, domain, moments, &core.operations, core.minimal)
+        }
+    });
     counterexample.unwrap_or_else(|ModelFailure { message }| {
         let mut counterexample = unexplained(history, domain, moments);
         counterexample.sentence += &format!("; the model failed while the explanation was built: {message}");
@@ -48,68 +55,45 @@ pub(crate) fn explain<D: Compile>(
     })
 }
 
-fn tell<D: Compile>(
+/// The operations that contradict each other, reduced as far as `how` demands.
+fn find_core<D: Compile>(
     history: &History,
     domain: &D,
     moments: &Moments<'_>,
     lead: &Lead,
     how: Explain,
     budget: &Budget,
-) -> Counterexample {
-    if how == Explain::Nothing {
-        return unexplained(history, domain, moments);
-    }
+) -> Core {
+    let is_minimal = how == Explain::Minimal;
     let stuck = match lead {
         Lead::Stuck(op) => *op,
-        Lead::Violation(found) if how == Explain::Minimal => {
-            let core = reduce_violation(history, domain, moments, found, budget);
-            return describe(history, domain, moments, &core.operations, core.minimal);
+        Lead::Violation(found) if is_minimal => {
+            return reduce_violation(history, domain, moments, found, budget);
         }
-        Lead::Violation(found) => {
-            return describe(
-                history,
-                domain,
-                moments,
-                &found.operations,
-                found.doubtful.is_empty(),
-            );
-        }
+        Lead::Violation(found) => return Core::new(found.operations.clone(), found.doubtful.is_empty()),
     };
-    if how == Explain::Minimal
-        && let Some(core) = at_once(history, domain, moments, budget)
-    {
-        return describe(history, domain, moments, &core.operations, core.minimal);
+    if is_minimal && let Some(core) = at_once(history, domain, moments, budget) {
+        return core;
     }
     if let Some(found) = texts::find(domain, moments) {
-        let reduces = how == Explain::Minimal && !found.minimal;
+        let reduces = is_minimal && !found.minimal;
         let core = reduces.then(|| reduced(history, domain, moments, &found.operations, budget));
         let core = core.flatten().filter(|core| core.minimal);
-        return match core {
-            Some(core) => describe(history, domain, moments, &core.operations, true),
-            None => describe(history, domain, moments, &found.operations, found.minimal),
-        };
+        return core.unwrap_or(Core::new(found.operations, found.minimal));
     }
-    let stood = moments
-        .iter()
-        .position(|moment| moment == (stuck, true))
-        .expect("what is stuck completes");
+    let stood = moments.completion(stuck).expect("what is stuck completes");
     let end = first_illegal(history, domain, moments, stood, budget);
     let prefix = &moments.packed()[..=end];
     let candidates = candidates(history, domain, prefix);
-    let core = match how {
-        Explain::Minimal => reduce(history, domain, prefix, &candidates, budget),
-        Explain::Prefix | Explain::Nothing => Core {
-            operations: candidates,
-            minimal: false,
-        },
-    };
-    describe(history, domain, moments, &core.operations, core.minimal)
+    match is_minimal {
+        true => reduce(history, domain, prefix, &candidates, budget),
+        false => Core::new(candidates, false),
+    }
 }
 
 /// A counterexample that names only the key, for when no explanation is built.
 fn unexplained<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>) -> Counterexample {
-    let completed = moments.iter().filter(|&(_, completes)| completes);
-    let last = completed.last().map(|(op, _)| history.operation(op));
+    let last = moments.completed().last().map(|op| history.operation(op));
     let last = last.expect("without a completion everything is legal");
     let key = last.key();
     let of = key
@@ -118,20 +102,10 @@ fn unexplained<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>) 
         .unwrap_or_default();
     Counterexample {
         sentence: format!("no order explains the operations{of}"),
-        anomaly: Anomaly::NoOrder,
         key,
         init: domain.init_value(),
-        operations: Vec::new(),
-        prefix: Prefix {
-            last_index: last.completed_index().expect("it completes"),
-            last_time: last.completed_at().expect("it completes"),
-        },
-        weakened: 0,
-        dropped: 0,
-        minimal: false,
-        faults: Vec::new(),
-        stuck: Vec::new(),
-        cycle: Vec::new(),
+        prefix: Prefix::until(Some(last)),
+        ..Counterexample::default()
     }
 }
 
@@ -159,10 +133,8 @@ fn reduced<D: Compile>(
     operations: &[OpId],
     budget: &Budget,
 ) -> Option<Core> {
-    let last = operations
-        .iter()
-        .max_by_key(|op| history.operation(**op).record().completed)?;
-    let end = moments.iter().position(|moment| moment == (*last, true))?;
+    let last = operations.iter().max_by_key(|op| history.operation(**op).end())?;
+    let end = moments.completion(*last)?;
     Some(reduce(
         history,
         domain,
@@ -199,16 +171,15 @@ pub(crate) fn describe<D: Domain>(
     minimal: bool,
 ) -> Counterexample {
     let mut core = core.to_vec();
-    core.cold_sort_by_key(|&op| history.operation(op).record().invoked);
+    core.cold_sort_by_key(|&op| history.operation(op).start());
     let core = &core;
     let last = core
         .iter()
         .map(|&op| history.operation(op))
-        .max_by_key(|operation| operation.record().completed)
+        .max_by_key(|operation| operation.end())
         .expect("nothing contradicts nothing");
     let end = moments
-        .iter()
-        .position(|moment| moment == (last.id(), true))
+        .completion(last.id())
         .expect("what is in a core completes");
     let prefix = &moments.packed()[..=end];
     let needed: FxHashSet<OpId> = core.iter().copied().collect();
@@ -239,7 +210,7 @@ pub(crate) fn describe<D: Domain>(
     let mut listed: Vec<OpId> = core.to_vec();
     let concerned = explanation.concerned.iter().copied();
     listed.extend(concerned.chain(cycle.iter().map(|edge| edge.from)));
-    listed.cold_sort_by_key(|op| history.operation(*op).record().invoked);
+    listed.cold_sort_by_key(|op| history.operation(*op).start());
     listed.dedup();
     Counterexample {
         sentence: explanation.sentence,
@@ -250,10 +221,7 @@ pub(crate) fn describe<D: Domain>(
             .into_iter()
             .map(|op| show(history, domain, op, !in_core[op.0 as usize]))
             .collect(),
-        prefix: Prefix {
-            last_index: last.completed_index().expect("what is in a core completes"),
-            last_time: last.completed_at().expect("what is in a core completes"),
-        },
+        prefix: Prefix::until(Some(last)),
         weakened: weakened.len(),
         dropped: dropped.len(),
         minimal,
@@ -322,15 +290,7 @@ fn first_illegal<D: Compile>(
         least = tried + 1;
         step *= 2;
     }
-    while least < most {
-        let middle = (least + most) / 2;
-        if illegal(completions[middle]) {
-            most = middle;
-        } else {
-            least = middle + 1;
-        }
-    }
-    completions[most]
+    completions[least + completions[least..most].partition_point(|&end| !illegal(end))]
 }
 
 /// The budget, in search moves, for finding a violation near the point where the search got stuck.
@@ -351,7 +311,7 @@ pub(crate) struct Story<'a> {
 
 fn show<D: Domain>(history: &History, domain: &D, op: OpId, weakened: bool) -> CoreOperation {
     let operation = history.operation(op);
-    let weakened = weakened && operation.record().completed != NEVER;
+    let weakened = weakened && operation.end() != NEVER;
     CoreOperation::of(operation, weakened, describe_operation(domain, operation))
 }
 
@@ -360,7 +320,7 @@ pub(crate) fn describe_operation<D: Domain>(domain: &D, operation: Operation<'_>
     if domain.has_own_terms() {
         return own_terms(operation);
     }
-    match domain.call(operation, operation.record().completed != NEVER) {
+    match domain.call(operation, operation.end() != NEVER) {
         Ok(Some(call)) => phrase(&call, operation.key().as_ref()),
         _ => format!("{} (no effect)", operation.f()),
     }

@@ -105,7 +105,6 @@ pub(crate) fn reported(
         sentence: abridged(sentence),
         anomaly,
         key,
-        init: Value::Nil,
         operations: operations()
             .map(|op| CoreOperation::of(op, false, describe(op)))
             .collect(),
@@ -115,11 +114,7 @@ pub(crate) fn reported(
                 .map(|op| op.completed_at().unwrap_or(op.invoked_at()))
                 .unwrap_or_default(),
         },
-        weakened: 0,
-        dropped: 0,
-        minimal: false,
         faults: last.map(|op| faults(history, op)).unwrap_or_default(),
-        cycle: Vec::new(),
-        stuck: Vec::new(),
+        ..Counterexample::default()
     }
 }

@@ -49,7 +49,7 @@ impl<'a> Explainer<'a> {
             .iter()
             .filter_map(|&op| Fact::of(history, domain, op))
             .collect();
-        core.cold_sort_by_key(|fact| fact.operation.record().invoked);
+        core.cold_sort_by_key(Fact::start);
         Explainer {
             core,
             facts: Facts::of(history, domain, story.moments),

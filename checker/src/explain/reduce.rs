@@ -21,6 +21,12 @@ pub(crate) struct Core {
     pub(crate) minimal: bool,
 }
 
+impl Core {
+    pub(super) fn new(operations: Vec<OpId>, minimal: bool) -> Core {
+        Core { operations, minimal }
+    }
+}
+
 /// Reduces by QuickXplain (Junker 2004): about k log n checks for a core of k among n.
 pub(crate) fn reduce<D: Compile>(
     history: &History,
@@ -36,10 +42,7 @@ pub(crate) fn reduce<D: Compile>(
     {
         // A core this large is too long to read, and proving it minimal would take far longer.
         if core.len() > MOST_SHOWN {
-            return Core {
-                operations: core,
-                minimal: false,
-            };
+            return Core::new(core, false);
         }
         return reducer.one_by_one(core);
     }
@@ -57,11 +60,9 @@ pub(crate) fn reduce_violation<D: Compile>(
     Violation { operations, doubtful }: &Violation,
     budget: &Budget,
 ) -> Core {
-    let completed = |op: OpId| history.operation(op).record().completed;
+    let completed = |op: OpId| history.operation(op).end();
     let last = operations.iter().copied().max_by_key(|&op| completed(op));
-    let end = moments
-        .iter()
-        .position(|(op, completes)| completes && Some(op) == last);
+    let end = last.and_then(|last| moments.completion(last));
     let prefix = &moments.packed()[..=end.expect("a violation has completed operations")];
     let mut reducer = Reducer::new(history, domain, prefix, budget);
     let is_small = operations.len() <= MOST_SHOWN;
@@ -78,10 +79,7 @@ pub(crate) fn reduce_violation<D: Compile>(
     };
     let minimal = doubtful.len() <= MOST_SHOWN && doubtful.iter().all(is_needed);
     if minimal || !is_small && operations.len().saturating_mul(prefix.len()) > MOST_REDUCED {
-        return Core {
-            operations: operations.clone(),
-            minimal,
-        };
+        return Core::new(operations.clone(), minimal);
     }
     reducer.by_halves(latest_first(history, operations), operations)
 }
@@ -92,7 +90,7 @@ const MOST_REDUCED: usize = 1 << 25;
 /// Sorts by completion, latest first. A counterexample is clearest near the point where it was detected.
 fn latest_first(history: &History, operations: &[OpId]) -> Vec<OpId> {
     let mut order = operations.to_vec();
-    order.cold_sort_by_key(|op| std::cmp::Reverse(history.operation(*op).record().completed));
+    order.cold_sort_by_key(|op| std::cmp::Reverse(history.operation(*op).end()));
     order
 }
 
@@ -129,24 +127,15 @@ impl<'a, D: Compile> Reducer<'a, D> {
     fn by_halves(&mut self, order: Vec<OpId>, candidates: &[OpId]) -> Core {
         if !self.illegal(&order) {
             // Happens only if the budget ran out, because the search already found this prefix invalid.
-            return Core {
-                operations: candidates.to_vec(),
-                minimal: false,
-            };
+            return Core::new(candidates.to_vec(), false);
         }
         let groups: Vec<Vec<OpId>> = order.into_iter().map(|op| vec![op]).collect();
         let core = quickxplain(&mut |known| self.illegal(known), &mut Vec::new(), false, &groups);
         // The core is minimal unless some check ran out of budget. Then more operations may be removable.
         if self.gave_up {
-            return Core {
-                minimal: false,
-                ..self.one_by_one(core)
-            };
+            return Core::new(self.one_by_one(core).operations, false);
         }
-        Core {
-            operations: core,
-            minimal: true,
-        }
+        Core::new(core, true)
     }
 
     /// Whether the prefix is invalid when every operation outside `known` is indeterminate.
@@ -223,16 +212,13 @@ impl<'a, D: Compile> Reducer<'a, D> {
                 at += 1;
             }
         }
-        Core {
-            operations: core,
-            minimal: !self.gave_up,
-        }
+        Core::new(core, !self.gave_up)
     }
 }
 
 /// Returns the groups in `among` that the violation needs in addition to `chosen`. `grew` says whether `chosen`
 /// has grown since the last check, in which case it may already be enough.
-fn quickxplain(
+pub(crate) fn quickxplain(
     illegal: &mut impl FnMut(&[OpId]) -> bool,
     chosen: &mut Vec<OpId>,
     grew: bool,

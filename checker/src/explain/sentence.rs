@@ -77,26 +77,19 @@ impl<'a> Explainer<'a> {
                 .core
                 .iter()
                 .filter(|fact| fact.made.is_some() && fact.before(victim));
-            let end = victim.operation.record().completed;
+            let end = victim.end();
             writes
                 .filter(|write| write.made.as_ref() != Some(value))
                 .any(|write| {
                     let mut makers = self.facts.makers(value);
-                    makers.all(|maker| maker.before(write) || maker.operation.record().invoked > end)
+                    makers.all(|maker| maker.before(write) || maker.start() > end)
                 })
         };
         let first = observers()
             .filter(|fact| fact.made.is_none())
             .filter(replaced)
-            .min_by_key(|fact| fact.operation.record().completed);
-        first.or_else(|| {
-            observers().max_by_key(|fact| {
-                (
-                    fact.operation.id() == self.stuck,
-                    fact.operation.record().completed,
-                )
-            })
-        })
+            .min_by_key(|fact| fact.end());
+        first.or_else(|| observers().max_by_key(|fact| (fact.id() == self.stuck, fact.end())))
     }
 
     /// Two cas operations both replaced a value that was written only once.
@@ -126,7 +119,7 @@ impl<'a> Explainer<'a> {
                 self.did(first),
                 self.did(second)
             );
-            let concerned = makers.iter().map(|maker| maker.operation.id()).collect();
+            let concerned = makers.iter().map(|maker| maker.id()).collect();
             return Some(Explanation::new(anomaly, sentence).concerning(concerned));
         }
         None
@@ -137,10 +130,7 @@ impl<'a> Explainer<'a> {
         // The cas need not be in the counterexample: it may only be the writer of an observed value.
         let seen = |value: &Value| self.core.iter().any(|fact| fact.saw.as_ref() == Some(value));
         let concerned = |fact: &&Fact<'a>| {
-            let core = self
-                .core
-                .iter()
-                .any(|one| one.operation.id() == fact.operation.id());
+            let core = self.core.iter().any(|one| one.id() == fact.id());
             core || fact.made.as_ref().is_some_and(seen)
         };
         let concerned: Vec<&Fact<'a>> = self.facts.iter().filter(concerned).take(CONCERNED + 1).collect();
@@ -148,11 +138,11 @@ impl<'a> Explainer<'a> {
             return None;
         }
         let cas = concerned.iter().copied();
-        let cas = cas.filter(|fact| fact.exchanged() && fact.operation.record().completed != NEVER);
+        let cas = cas.filter(|fact| fact.exchanged() && fact.end() != NEVER);
         let mut pairs = cas.flat_map(|cas| {
             let others = concerned.iter().copied().filter(|other| {
                 other.changes()
-                    && other.operation.id() != cas.operation.id()
+                    && other.id() != cas.id()
                     && other.made != cas.saw
                     && !other.before(cas)
                     && !cas.before(other)
@@ -164,7 +154,7 @@ impl<'a> Explainer<'a> {
         let rest = self
             .core
             .iter()
-            .filter(|fact| ![cas.operation.id(), other.operation.id()].contains(&fact.operation.id()));
+            .filter(|fact| ![cas.id(), other.id()].contains(&fact.id()));
         let given = match self.given(rest) {
             given if given.is_empty() => given,
             given => format!(" (given that {given})"),
@@ -185,7 +175,7 @@ impl<'a> Explainer<'a> {
         let [one, two] = self.cycle[..] else { return None };
         let fact = |op: OpId| {
             let mut facts = self.core.iter().chain(self.facts.iter());
-            facts.find(|fact| fact.operation.id() == op)
+            facts.find(|fact| fact.id() == op)
         };
         let (one, two) = (fact(one)?, fact(two)?);
         let (cas, other) = match (one.exchanged(), two.exchanged()) {
@@ -225,7 +215,7 @@ impl<'a> Explainer<'a> {
             ));
         }
         let makers = self.facts.makers(value);
-        let first = makers.min_by_key(|maker| maker.operation.record().invoked);
+        let first = makers.min_by_key(|maker| maker.start());
         Some(match (first, self.facts.refused(value)) {
             (None, Some(refused)) => self.wrote_although_refused(&what, value, &refused),
             (None, None) => {
@@ -237,13 +227,13 @@ impl<'a> Explainer<'a> {
                 let sentence = format!("{what}, but {why}");
                 Explanation::new(Anomaly::PhantomValue, sentence)
             }
-            (Some(maker), _) if maker.operation.record().invoked > victim.operation.record().completed => {
+            (Some(maker), _) if maker.start() > victim.end() => {
                 let sentence = format!(
                     "{what}, but the first write of {value} was invoked by process {}, {}",
                     maker.operation.process(),
                     self.words.earliest(maker.operation)
                 );
-                Explanation::new(Anomaly::ReadFromTheFuture, sentence).concerning(vec![maker.operation.id()])
+                Explanation::new(Anomaly::ReadFromTheFuture, sentence).concerning(vec![maker.id()])
             }
             (Some(_), _) => return None,
         })
@@ -280,17 +270,17 @@ impl<'a> Explainer<'a> {
             Value::Nil => Some(String::new()),
             other => other.as_str().map(str::to_owned),
         };
-        let began = victim.operation.record().invoked;
+        let began = victim.start();
         let seen = text(victim.saw.as_ref()?)?;
         let grew = |fact: &&Fact<'a>| !self.facts.replaced(fact, victim);
-        let earlier = |fact: &&Fact<'a>| fact.operation.record().completed < began && grew(fact);
+        let earlier = |fact: &&Fact<'a>| fact.end() < began && grew(fact);
         let lost = self
             .core
             .iter()
             .filter(earlier)
             .filter(|fact| fact.call.f == "append");
         let lost = lost.filter(|fact| text(&fact.call.input).is_some_and(|piece| !seen.contains(&piece)));
-        if let Some(lost) = lost.max_by_key(|fact| fact.operation.record().completed) {
+        if let Some(lost) = lost.max_by_key(|fact| fact.end()) {
             let piece = text(&lost.call.input).unwrap_or_default();
             let sentence = format!(
                 "{}, which lacks {}, but {}, before the former began",
@@ -300,11 +290,8 @@ impl<'a> Explainer<'a> {
             );
             return Some(Explanation::new(Anomaly::LostWrite, sentence));
         }
-        let other = self
-            .core
-            .iter()
-            .filter(|fact| fact.operation.id() != victim.operation.id());
-        let other = other.filter(|fact| self.core.len() == 2 || fact.operation.record().completed < began);
+        let other = self.core.iter().filter(|fact| fact.id() != victim.id());
+        let other = other.filter(|fact| self.core.len() == 2 || fact.end() < began);
         let other = other
             .filter(|fact| fact.call.f == "get" && self.appends && grew(fact))
             .find(|fact| {
@@ -313,49 +300,35 @@ impl<'a> Explainer<'a> {
                     .and_then(text)
                     .is_some_and(|before| !seen.starts_with(&before))
             })?;
-        let sentence = format!(
-            "{}, but {}, and neither is a prefix of the other",
-            self.did(victim),
-            self.did(other)
-        );
-        let first = other.saw.as_ref().and_then(text)?;
-        let anomaly = if first.starts_with(&seen) {
-            Anomaly::ReadsGoBackwards
-        } else {
-            Anomaly::NoOrder
+        let (anomaly, why) = match other.saw.as_ref().and_then(text)?.starts_with(&seen) {
+            true => (
+                Anomaly::ReadsGoBackwards,
+                "which is longer, before the former began",
+            ),
+            false => (Anomaly::NoOrder, "and neither is a prefix of the other"),
         };
-        let sentence = match anomaly {
-            Anomaly::ReadsGoBackwards => {
-                format!(
-                    "{}, but {}, which is longer, before the former began",
-                    self.did(victim),
-                    self.did(other)
-                )
-            }
-            _ => sentence,
-        };
+        let sentence = format!("{}, but {}, {why}", self.did(victim), self.did(other));
         Some(Explanation::new(anomaly, sentence))
     }
 
     /// The observed value had been replaced before the observation began, and nothing wrote it again.
     fn overwritten(&self, victim: &Fact<'a>) -> Option<Explanation> {
-        let began = victim.operation.record().invoked;
-        let earlier = |fact: &&Fact<'a>| fact.operation.record().completed < began;
+        let began = victim.start();
+        let earlier = |fact: &&Fact<'a>| fact.end() < began;
         let Some(value) = &victim.saw else {
             return self.never_another(victim);
         };
         let blockers = self.core.iter().filter(earlier);
         let blocker = blockers
             .filter(|fact| fact.left().is_some_and(|left| left != value))
-            .max_by_key(|fact| (fact.made.is_some(), fact.operation.record().completed))?;
+            .max_by_key(|fact| (fact.made.is_some(), fact.end()))?;
         // The explanation holds only if no write could have restored the value.
-        let back =
-            |maker: &&Fact<'a>| maker.operation.record().completed > blocker.operation.record().invoked;
+        let back = |maker: &&Fact<'a>| maker.end() > blocker.start();
         if self
             .facts
             .makers(value)
             .filter(back)
-            .any(|maker| maker.operation.record().invoked < victim.operation.record().completed)
+            .any(|maker| maker.start() < victim.end())
         {
             return None;
         }
@@ -394,21 +367,18 @@ impl<'a> Explainer<'a> {
         let Some(new) = blocker.left() else {
             return (otherwise, String::new());
         };
-        let end = victim.operation.record().completed;
-        let makers = self
-            .facts
-            .makers(old)
-            .map(|maker| maker.operation.record().invoked);
+        let end = victim.end();
+        let makers = self.facts.makers(old).map(Fact::start);
         let known = makers.filter(|&invoked| invoked < end).max();
-        let own = victim.operation.id();
+        let own = victim.id();
         let mut first_made: FxHashMap<&Value, u32> = FxHashMap::default();
-        for fact in self.facts.iter().filter(|fact| fact.operation.id() != own) {
+        for fact in self.facts.iter().filter(|fact| fact.id() != own) {
             if let Some(made) = &fact.made {
-                first_made.entry(made).or_insert(fact.operation.record().invoked);
+                first_made.entry(made).or_insert(fact.start());
             }
         }
         let again = self.facts.makers(old).chain(self.facts.makers(new));
-        let again = again.map(|maker| maker.operation.record().invoked);
+        let again = again.map(Fact::start);
         let until = again.filter(|&invoked| invoked > end).min().unwrap_or(NEVER);
         // If the victim is a cas, the value that it wrote derives from the old one, so a read of it counts as a miss
         // too.
@@ -426,11 +396,8 @@ impl<'a> Explainer<'a> {
             }
         });
         let deleted = new.is_nil() && !old.is_nil();
-        let unacknowledged = self.facts.makers(old).count() > 0
-            && self
-                .facts
-                .makers(old)
-                .all(|maker| maker.operation.record().completed == NEVER);
+        let unacknowledged =
+            self.facts.makers(old).count() > 0 && self.facts.makers(old).all(|maker| maker.end() == NEVER);
         match fate {
             Fate::Apart(one, other) => (Anomaly::Divergence, self.apart(one, other)),
             Fate::Gone { looked, last } if deleted || unacknowledged => (
@@ -450,14 +417,11 @@ impl<'a> Explainer<'a> {
     /// A cas reported a mismatch, but the register can only have held the expected value.
     fn never_another(&self, victim: &Fact<'a>) -> Option<Explanation> {
         let missed = victim.missed.as_ref()?;
-        let began = victim.operation.record().invoked;
-        let before = self
-            .core
-            .iter()
-            .filter(|fact| fact.operation.record().completed < began);
+        let began = victim.start();
+        let before = self.core.iter().filter(|fact| fact.end() < began);
         let maker = before
             .filter(|fact| fact.left() == Some(missed))
-            .max_by_key(|fact| fact.operation.record().completed)?;
+            .max_by_key(|fact| fact.end())?;
         let sentence = format!(
             "{}, but {}, and the value cannot have changed since",
             self.did(victim),
@@ -469,14 +433,16 @@ impl<'a> Explainer<'a> {
     /// The observed value had been replaced by another observed value, in any order of the concurrent operations.
     fn seen_later(&self, victim: &Fact<'a>) -> Option<Explanation> {
         let value = victim.saw.as_ref()?;
-        let began = victim.operation.record().invoked;
-        let between = self.core.iter().filter(|fact| {
-            fact.operation.record().completed < began && fact.left().is_some_and(|left| left != value)
-        });
-        let witness = between.max_by_key(|fact| (fact.made.is_none(), fact.operation.record().completed))?;
-        let others = self.core.iter().filter(|fact| {
-            fact.operation.id() != victim.operation.id() && fact.operation.id() != witness.operation.id()
-        });
+        let began = victim.start();
+        let between = self
+            .core
+            .iter()
+            .filter(|fact| fact.end() < began && fact.left().is_some_and(|left| left != value));
+        let witness = between.max_by_key(|fact| (fact.made.is_none(), fact.end()))?;
+        let others = self
+            .core
+            .iter()
+            .filter(|fact| fact.id() != victim.id() && fact.id() != witness.id());
         let given = match self.given(others) {
             given if given.is_empty() => given,
             given => format!(", given that {given}"),
@@ -511,7 +477,7 @@ impl<'a> Explainer<'a> {
     /// Describes where the value came from.
     fn before(&self, value: &Value) -> String {
         let known = self.core.iter().filter(|fact| fact.made.as_ref() == Some(value));
-        match known.max_by_key(|fact| fact.operation.record().completed) {
+        match known.max_by_key(|fact| fact.end()) {
             Some(maker) => format!(" ({value} had been written by {})", self.who(maker)),
             None if *value == self.init => format!(" ({value} was the initial value)"),
             None => String::new(),
@@ -521,11 +487,11 @@ impl<'a> Explainer<'a> {
     /// The writes of this value that were invoked before its last observation in the counterexample completed.
     fn ids_of_makers(&self, value: &Value) -> Vec<OpId> {
         let seen = self.core.iter().filter(|fact| fact.saw.as_ref() == Some(value));
-        let last = seen.map(|fact| fact.operation.record().completed).max();
+        let last = seen.map(Fact::end).max();
         self.facts
             .makers(value)
-            .filter(|maker| last.is_none_or(|last| maker.operation.record().invoked < last))
-            .map(|maker| maker.operation.id())
+            .filter(|maker| last.is_none_or(|last| maker.start() < last))
+            .map(Fact::id)
             .take(MAKERS_SHOWN)
             .collect()
     }

@@ -31,7 +31,7 @@ pub(super) fn reasons<D: Domain>(
         Ruling::Legal => panic!("the engines call operations illegal that the plain search explains"),
     };
     let mut open = standstill.open.clone();
-    open.cold_sort_by_key(|&op| (op != standstill.demanded, history.operation(op).record().invoked));
+    open.cold_sort_by_key(|&op| (op != standstill.demanded, history.operation(op).start()));
     let lines = open
         .into_iter()
         .filter_map(|op| reason(history, domain, op, &standstill, words));

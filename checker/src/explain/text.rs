@@ -1,5 +1,6 @@
 //! Explanations for append-only string keys.
 
+use itertools::Itertools;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::cause::{Fate, Sight};
@@ -175,6 +176,12 @@ impl<'f, 'a> Pieces<'f, 'a> {
         })
     }
 
+    /// Whether a text that was read has this piece.
+    fn sight(&self, text: &Value, piece: &str) -> Option<Sight> {
+        let there = self.hold(&self.split(text)?, piece);
+        Some(if there { Sight::There } else { Sight::Missing })
+    }
+
     /// Whether a string contains a piece.
     fn hold(&self, parts: &Parts<'_>, piece: &str) -> bool {
         let there = self.places.get(piece).is_some_and(|&at| at < parts.shared);
@@ -228,18 +235,12 @@ impl<'a> Explainer<'a> {
 
     /// A piece occurs more often than it was appended.
     fn unasked(&self, victim: &Fact<'a>, seen: &Seen<'_>, pieces: &Pieces<'_, 'a>) -> Option<Explanation> {
-        let end = victim.operation.record().completed;
-        let mut times: FxHashMap<&str, usize> = FxHashMap::default();
-        for &piece in &seen.list {
-            *times.entry(piece).or_default() += 1;
-        }
+        let end = victim.end();
+        let times = seen.list.iter().copied().counts();
         for &piece in &seen.list {
             let times = times[piece];
             let asked = pieces.by.get(piece).into_iter().flatten();
-            let asked: Vec<&Fact<'a>> = asked
-                .filter(|fact| fact.operation.record().invoked < end)
-                .copied()
-                .collect();
+            let asked: Vec<&Fact<'a>> = asked.filter(|fact| fact.start() < end).copied().collect();
             if asked.len() >= times {
                 continue;
             }
@@ -247,41 +248,31 @@ impl<'a> Explainer<'a> {
                 return None;
             }
             let what = self.did(victim);
-            let explanation = match (&asked[..], self.facts.refused(&Value::from(piece))) {
-                ([], Some(refused)) => Explanation {
-                    sentence: format!(
-                        "{what}, which contains {piece}, but the append by process {} {} was reported as \
-                         failed",
-                        refused.operation.process(),
-                        self.when(refused.operation)
-                    ),
-                    anomaly: Anomaly::FailedWriteVisible,
-                    concerned: vec![refused.operation.id()],
-                },
-                ([], None) => Explanation {
-                    sentence: format!(
-                        "{what}, which contains {piece}, but no client had appended {piece} by then"
-                    ),
-                    anomaly: Anomaly::PhantomValue,
-                    concerned: Vec::new(),
-                },
-                (several, _) => Explanation {
-                    sentence: format!(
-                        "{what}, which contains {piece} {}, but it was appended {}, {}: the write took \
-                         effect again",
-                        times_in_words(times),
-                        times_in_words(several.len()),
-                        several
-                            .iter()
-                            .map(|fact| format!("by {}", self.who(fact)))
-                            .collect::<Vec<_>>()
-                            .join(" and ")
-                    ),
-                    anomaly: Anomaly::Duplicate,
-                    concerned: several.iter().map(|fact| fact.operation.id()).collect(),
-                },
+            let (anomaly, concerned, why) = match (&asked[..], self.facts.refused(&Value::from(piece))) {
+                ([], Some(refused)) => {
+                    let (process, when) = (refused.operation.process(), self.when(refused.operation));
+                    let why = format!(", but the append by process {process} {when} was reported as failed");
+                    (Anomaly::FailedWriteVisible, vec![refused.operation.id()], why)
+                }
+                ([], None) => {
+                    let why = format!(", but no client had appended {piece} by then");
+                    (Anomaly::PhantomValue, Vec::new(), why)
+                }
+                (several, _) => {
+                    let (seen, appended) = (times_in_words(times), times_in_words(several.len()));
+                    let by = several.iter().map(|fact| self.who(fact)).join(" and by ");
+                    let why = format!(
+                        " {seen}, but it was appended {appended}, by {by}: the write took effect again"
+                    );
+                    (
+                        Anomaly::Duplicate,
+                        several.iter().map(|fact| fact.id()).collect(),
+                        why,
+                    )
+                }
             };
-            return Some(explanation);
+            let sentence = format!("{what}, which contains {piece}{why}");
+            return Some(Explanation::new(anomaly, sentence).concerning(concerned));
         }
         None
     }
@@ -293,7 +284,7 @@ impl<'a> Explainer<'a> {
         let earlier = self
             .core
             .iter()
-            .filter(|fact| fact.operation.id() != victim.operation.id() && fact.before(victim));
+            .filter(|fact| fact.id() != victim.id() && fact.before(victim));
         let evidence = earlier.filter_map(|fact| {
             let had = match (&fact.added, &fact.saw) {
                 (Some(piece), _) => vec![piece.as_str()?],
@@ -303,20 +294,14 @@ impl<'a> Explainer<'a> {
             let missing = had.into_iter().find(|piece| !seen.all.contains(piece))?;
             Some((fact, missing))
         });
-        let (fact, missing) =
-            evidence.max_by_key(|(fact, _)| (fact.added.is_some(), fact.operation.record().completed))?;
+        let (fact, missing) = evidence.max_by_key(|(fact, _)| (fact.added.is_some(), fact.end()))?;
         let again = self.facts.iter().filter(|fact| {
-            fact.added.as_ref().and_then(Value::as_str) == Some(missing)
-                && fact.operation.record().invoked > victim.operation.record().completed
+            fact.added.as_ref().and_then(Value::as_str) == Some(missing) && fact.start() > victim.end()
         });
-        let until = again
-            .map(|fact| fact.operation.record().invoked)
-            .min()
-            .unwrap_or(NEVER);
-        let fate = self.facts.fate(fact, victim, until, |text| {
-            let there = pieces.hold(&pieces.split(text)?, missing);
-            Some(if there { Sight::There } else { Sight::Missing })
-        });
+        let until = again.map(Fact::start).min().unwrap_or(NEVER);
+        let fate = self
+            .facts
+            .fate(fact, victim, until, |text| pieces.sight(text, missing));
         // Look for a read in which the missing piece precedes a piece that the victim saw. If there is one, the
         // victim has a gap and is not merely stale.
         let behind = pieces.behind(missing, seen);
@@ -350,15 +335,10 @@ impl<'a> Explainer<'a> {
             Some(_) => "",
             None => ", with it,",
         };
-        Some(Explanation {
-            sentence: format!(
-                "{}, which lacks {named}, but {}{longer} before the former began{meaning}",
-                self.did(victim),
-                self.did(fact)
-            ),
-            anomaly,
-            concerned: Vec::new(),
-        })
+        let (victim, fact) = (self.did(victim), self.did(fact));
+        let sentence =
+            format!("{victim}, which lacks {named}, but {fact}{longer} before the former began{meaning}");
+        Some(Explanation::new(anomaly, sentence))
     }
 
     /// Two strings were read, and neither is a prefix of the other.
@@ -366,7 +346,7 @@ impl<'a> Explainer<'a> {
         let mut others = self
             .facts
             .iter()
-            .filter(|fact| fact.operation.id() != victim.operation.id() && fact.added.is_none());
+            .filter(|fact| fact.id() != victim.id() && fact.added.is_none());
         let (other, has_ours, here, there) = others.find_map(|fact| {
             let parts = pieces.split(fact.saw.as_ref()?)?;
             let (here, there) = pieces.parting(seen, &parts)?;
@@ -383,11 +363,10 @@ impl<'a> Explainer<'a> {
                     true => (victim, other),
                     false => (other, victim),
                 };
-                let fate = self.facts.fate(first, last, NEVER, |text| {
-                    let there = pieces.hold(&pieces.split(text)?, lost);
-                    Some(if there { Sight::There } else { Sight::Missing })
-                });
-                match fate {
+                match self
+                    .facts
+                    .fate(first, last, NEVER, |text| pieces.sight(text, lost))
+                {
                     Fate::Apart(one, other) => (Anomaly::Divergence, self.apart(one, other)),
                     Fate::Gone { looked, last } => (Anomaly::LostWrite, self.gone(named(lost), looked, last)),
                     Fate::Shown(_) | Fate::Outrun(_) | Fate::Unsettled => {
@@ -400,18 +379,15 @@ impl<'a> Explainer<'a> {
             true => ": the nodes applied different writes".to_owned(),
             false => meaning,
         };
-        Some(Explanation {
-            sentence: format!(
-                "{}, but {}, and neither is a prefix of the other: their common prefix is followed by {} \
+        let sentence = format!(
+            "{}, but {}, and neither is a prefix of the other: their common prefix is followed by {} \
                  in one and {} in the other{meaning}",
-                self.did(victim),
-                self.did(other),
-                named(&here),
-                named(&there)
-            ),
-            anomaly,
-            concerned: Vec::new(),
-        })
+            self.did(victim),
+            self.did(other),
+            named(&here),
+            named(&there)
+        );
+        Some(Explanation::new(anomaly, sentence))
     }
 }
 

@@ -13,10 +13,10 @@ const MAX_LABEL: usize = 36;
 /// marks an operation that may take effect at any later time, or never. The order of the endpoints is exact, but
 /// distances are not to scale.
 pub fn timeline(history: &History, found: &Counterexample) -> String {
-    let start = |operation: &CoreOperation| history.operation(operation.id).record().invoked;
+    let start = |operation: &CoreOperation| history.operation(operation.id).start();
     let end = |operation: &CoreOperation| {
         let known = !operation.weakened && operation.outcome != Outcome::Info;
-        known.then(|| history.operation(operation.id).record().completed)
+        known.then(|| history.operation(operation.id).end())
     };
     let mut ends: Vec<u32> = Vec::new();
     for operation in &found.operations {

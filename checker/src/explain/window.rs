@@ -83,7 +83,7 @@ impl Window {
             };
             let call = problem.call(call);
             debug_assert_eq!(call.need, Need::Required, "only those complete");
-            if history.operation(call.op).record().completed >= self.from {
+            if history.operation(call.op).end() >= self.from {
                 groups.push(Group {
                     all: vec![call.op],
                     some: vec![call.op],
@@ -108,7 +108,7 @@ impl Window {
         for call in problem.calls.iter().filter(|call| call.need == Need::Optional) {
             let count = unknown.entry(call.class).or_default();
             *count += 1;
-            if *count <= most || history.operation(call.op).record().invoked >= self.from {
+            if *count <= most || history.operation(call.op).start() >= self.from {
                 needed.insert(call.op);
             }
         }

@@ -30,7 +30,7 @@ impl Words {
 
     /// `read 4 by process 3`.
     pub(crate) fn name<D: Domain>(&self, domain: &D, operation: Operation<'_>) -> String {
-        let complete = operation.record().completed != NEVER;
+        let complete = operation.end() != NEVER;
         let what = match domain.call(operation, complete) {
             _ if domain.has_own_terms() => own_terms(operation),
             Ok(Some(call)) => noun(&call),

@@ -31,7 +31,7 @@ impl Amount {
 
     /// The amount in a field of a history's header.
     pub(crate) fn in_header(history: &History, field: &str) -> Option<Amount> {
-        Amount::of(&history.header().other.get(field)?.clone().into())
+        Amount::of(&history.declared(field)?.clone().into())
     }
 
     fn parse(text: &str) -> Option<Amount> {
@@ -61,10 +61,7 @@ impl Amount {
         };
         for operation in history.operations() {
             if operation.f() == "transfer" {
-                let input = operation.input();
-                let fields = input.as_map().unwrap_or_default().iter();
-                let amounts = fields.filter(|(field, _)| field.as_str() == Some("amount"));
-                amounts.for_each(|(_, amount)| see(amount));
+                operation.input().field("amount").into_iter().for_each(&mut see);
                 continue;
             }
             match operation.output() {

@@ -2,12 +2,10 @@
 
 pub(super) mod irregular;
 
-use std::collections::BTreeMap;
-
 use rustc_hash::FxHashMap;
 
 use super::operation::{Margin, NEVER, NO_INDEX, OpId, Outcome, Record};
-use super::pool::{Pool, Word};
+use super::pool::Word;
 use super::repeats::{Forbidden, Late, forbidden, late_input, recover_request};
 use super::{
     Event, EventKind, Flaw, Form, Header, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
@@ -34,7 +32,7 @@ pub(crate) struct RawEvent<'a> {
 }
 
 /// Builds a history from its events, which must be pushed in order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Builder {
     pub(crate) history: History,
     pub(crate) irregular: Irregular,
@@ -116,45 +114,14 @@ impl Builder {
         let history = History {
             header,
             form,
-            merged_form: None,
-            rules: super::ImportRules::Current,
             file,
-            notes: Vec::new(),
-            lacks_sessions: None,
             scale: matches!(form, Form::Ordeal | Form::Edn).then_some(TimeScale::NANOSECONDS),
-            records: Vec::new(),
-            split: false,
-            keys: Vec::new(),
-            margins: Vec::new(),
-            details: Vec::new(),
-            pool: Pool::default(),
-            functions: Vec::new(),
-            nodes: Vec::new(),
-            errors: Vec::new(),
-            same_instant: Vec::new(),
-            nemesis: Vec::new(),
-            other: BTreeMap::new(),
+            ..History::default()
         };
         Builder {
             history,
-            irregular: Irregular::default(),
             memory_limit: u64::MAX,
-            unpooled: 0,
-            open: OpenOperations::default(),
-            nodes: FxHashMap::default(),
-            forbidden: Vec::new(),
-            late_inputs: Vec::new(),
-            completed_now: FxHashMap::default(),
-            indexed: 0,
-            last_index: None,
-            last_time: Nanos(0),
-            instant: Vec::new(),
-            over_until: None,
-            earlier_ties: 0,
-            next_place: 0,
-            last: None,
-            passed: None,
-            words: 0,
+            ..Builder::default()
         }
     }
 
@@ -269,15 +236,12 @@ impl Builder {
     pub(crate) fn push(&mut self, event: RawEvent<'_>) -> Result<u64, HistoryError> {
         let index = self.order(event.index, event.time, event.line)?;
         let outcome = match event.kind {
-            EventKind::Invoke => None,
-            EventKind::Ok => Some(Outcome::Ok),
-            EventKind::Fail => Some(Outcome::Fail),
-            EventKind::Info => Some(Outcome::Info),
+            EventKind::Invoke => return self.invoke(event, index).map(|()| index),
+            EventKind::Ok => Outcome::Ok,
+            EventKind::Fail => Outcome::Fail,
+            EventKind::Info => Outcome::Info,
         };
-        match outcome {
-            None => self.invoke(event, index)?,
-            Some(outcome) => self.complete(event, index, outcome)?,
-        }
+        self.complete(event, index, outcome)?;
         Ok(index)
     }
 
@@ -481,32 +445,16 @@ impl Builder {
     #[inline(always)]
     fn same_as_invoked(&self, event: &RawEvent<'_>, id: OpId) -> Result<(), HistoryError> {
         let record = &self.history.records[id.0 as usize];
-        let (key, process) = (self.history.keys[id.0 as usize], event.process.0);
-        let open_line = || self.history.operation(id).line();
+        let key = self.history.keys[id.0 as usize];
         let invoked: &str = &self.history.functions[usize::from(record.f)];
         if !same(invoked, event.f) {
-            let (found, invoked) = (event.f.to_owned(), invoked.to_owned());
-            let flaw = Flaw::CompletesAnother {
-                process,
-                what: "function",
-                found,
-                invoked,
-                open_line: open_line(),
-            };
+            let flaw = Flaw::completes_another(self.history.operation(id), "function", event.f, invoked);
             return Err(self.malformed(event.line, flaw));
         }
         if event.key != Word::ABSENT && event.key != key {
-            let found = self.history.pool.value(event.key).to_string();
-            let invoked = key.present().map_or("(none)".to_owned(), |key| {
-                self.history.pool.value(key).to_string()
-            });
-            let flaw = Flaw::CompletesAnother {
-                process,
-                what: "key",
-                found,
-                invoked,
-                open_line: open_line(),
-            };
+            let (operation, found) = (self.history.operation(id), self.history.pool.value(event.key));
+            let invoked = operation.key().map_or("(none)".to_owned(), |key| key.to_string());
+            let flaw = Flaw::completes_another(operation, "key", found, invoked);
             return Err(self.malformed(event.line, flaw));
         }
         Ok(())

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 
+use derive_more::{Display, From};
 use serde::{Deserialize, Serialize};
+use strum::{EnumString, IntoStaticStr};
 
 use super::Value;
 
@@ -14,34 +16,22 @@ use super::Value;
 pub struct Nanos(pub u64);
 
 /// A client process. It runs one operation at a time, and retires after an indeterminate outcome.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Display, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ProcessId(pub u64);
 
 /// The source of an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Display, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
     /// A client of the store.
     Client(ProcessId),
     /// The fault injector. Its events are context only and do not affect the verdict.
+    #[display("nemesis")]
     Nemesis,
 }
 
 /// The type of an event.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    Hash,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    strum::EnumString,
-    strum::IntoStaticStr,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, EnumString, IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "lowercase")]
 pub enum EventKind {
@@ -56,7 +46,8 @@ pub enum EventKind {
 }
 
 /// A short string that is usually one of a few constants, such as a function name.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Display, From, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[from(&'static str, String)]
 #[serde(transparent)]
 pub struct Name(Cow<'static, str>);
 
@@ -163,38 +154,11 @@ impl fmt::Display for Nanos {
     }
 }
 
-impl fmt::Display for ProcessId {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)
-    }
-}
-
-impl fmt::Display for Process {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Process::Client(id) => id.fmt(out),
-            Process::Nemesis => out.write_str("nemesis"),
-        }
-    }
-}
-
 impl Deref for Name {
     type Target = str;
 
     fn deref(&self) -> &str {
         &self.0
-    }
-}
-
-impl From<&'static str> for Name {
-    fn from(text: &'static str) -> Self {
-        Name(Cow::Borrowed(text))
-    }
-}
-
-impl From<String> for Name {
-    fn from(text: String) -> Self {
-        Name(Cow::Owned(text))
     }
 }
 
@@ -207,11 +171,5 @@ impl PartialEq<str> for Name {
 impl PartialEq<&str> for Name {
     fn eq(&self, other: &&str) -> bool {
         *self.0 == **other
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0)
     }
 }

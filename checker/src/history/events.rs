@@ -5,7 +5,7 @@ use super::{Event, EventKind, History, Name, Operation, Outcome, Process};
 
 impl Outcome {
     /// The type of a completion with this outcome.
-    pub(super) fn kind(self) -> EventKind {
+    pub(crate) fn kind(self) -> EventKind {
         match self {
             Outcome::Ok => EventKind::Ok,
             Outcome::Fail => EventKind::Fail,

@@ -59,14 +59,11 @@ pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<F
                     harms: true,
                 });
             }
-            Says::Ends(ends) => {
-                let (ended, still): (Vec<_>, Vec<_>) =
-                    open.into_iter().partition(|(opened, _)| ends.ends(opened));
-                open = still;
-                for &(_, fault) in &ended {
-                    faults[fault].to = Some(at);
-                }
+            Says::Ends(ended) => {
+                let ended = open.extract_if(.., |(opened, _)| *opened == ended);
+                ended.for_each(|(_, fault)| faults[fault].to = Some(at));
             }
+            Says::EndsAll => open.drain(..).for_each(|(_, fault)| faults[fault].to = Some(at)),
             Says::Moment { harms } => faults.push(Fault {
                 kind: "events".to_owned(),
                 from: at,
@@ -88,25 +85,10 @@ enum Opened {
     Named(String),
 }
 
-/// The faults that an event ends.
-#[derive(Debug)]
-enum Ends {
-    One(Opened),
-    Everything,
-}
-
-impl Ends {
-    fn ends(&self, opened: &Opened) -> bool {
-        match self {
-            Ends::One(one) => one == opened,
-            Ends::Everything => true,
-        }
-    }
-}
-
 enum Says {
     Begins(Opened),
-    Ends(Ends),
+    Ends(Opened),
+    EndsAll,
     /// An instantaneous event.
     Moment {
         harms: bool,
@@ -125,7 +107,7 @@ impl Says {
                 Says::Moment { harms: true }
             }
             (Some("applied"), Some(id)) => Says::Begins(Opened::Numbered(id)),
-            (Some("undone"), Some(id)) => Says::Ends(Ends::One(Opened::Numbered(id))),
+            (Some("undone"), Some(id)) => Says::Ends(Opened::Numbered(id)),
             (Some("begin" | "ready"), _) => Says::Nothing,
             (Some(_), _) => Says::Moment { harms: false },
             (None, _) => Says::by_name(&event.f),
@@ -134,21 +116,16 @@ impl Says {
 
     fn by_name(f: &str) -> Says {
         let named = |name: &str| Opened::Named(name.to_owned());
-        match f {
-            "start" => return Says::Begins(named("")),
-            "stop" => return Says::Ends(Ends::One(named(""))),
-            "heal" | "stop-all" | "recover" => return Says::Ends(Ends::Everything),
-            "partition" | "pause" | "kill" => return Says::Begins(named(f)),
-            "resume" => return Says::Ends(Ends::One(named("pause"))),
-            "restart" => return Says::Ends(Ends::One(named("kill"))),
-            _ => {}
-        }
-        if let Some(name) = f.strip_prefix("start-") {
-            return Says::Begins(named(name));
-        }
-        match f.strip_prefix("stop-").or_else(|| f.strip_prefix("heal-")) {
-            Some(name) => Says::Ends(Ends::One(named(name))),
-            None => Says::Moment { harms: true },
+        match (f, f.split_once('-')) {
+            ("start", _) => Says::Begins(named("")),
+            ("stop", _) => Says::Ends(named("")),
+            ("heal" | "stop-all" | "recover", _) => Says::EndsAll,
+            ("partition" | "pause" | "kill", _) => Says::Begins(named(f)),
+            ("resume", _) => Says::Ends(named("pause")),
+            ("restart", _) => Says::Ends(named("kill")),
+            (_, Some(("start", name))) => Says::Begins(named(name)),
+            (_, Some(("stop" | "heal", name))) => Says::Ends(named(name)),
+            _ => Says::Moment { harms: true },
         }
     }
 }
@@ -158,14 +135,11 @@ fn kind(event: &Event) -> String {
 }
 
 fn describe(event: &Event) -> String {
-    let description = event.value.field("description").and_then(Value::as_str);
-    let description = description.map_or_else(
-        || match &event.value {
-            Value::Nil => String::new(),
-            other => other.to_string(),
-        },
-        str::to_owned,
-    );
+    let description = match (event.value.field("description"), &event.value) {
+        (Some(Value::Str(text)), _) => text.to_string(),
+        (_, Value::Nil) => String::new(),
+        (_, other) => other.to_string(),
+    };
     let mut text = format!("{} {description}", event.f).trim_end().to_owned();
     if let Some((end, _)) = text.char_indices().nth(MAX_DESCRIPTION) {
         text.truncate(end);

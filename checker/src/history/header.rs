@@ -46,6 +46,20 @@ impl Header {
         self.model.as_deref() == Some("program")
     }
 
+    /// The header line: the format version, then the header's fields.
+    pub(crate) fn line(&self) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Line<'a> {
+            ordeal: u64,
+            #[serde(flatten)]
+            header: &'a Header,
+        }
+        Line {
+            ordeal: FORM_VERSION,
+            header: self,
+        }
+    }
+
     /// A header that names its model.
     pub fn for_model(model: impl Into<String>) -> Header {
         Header {

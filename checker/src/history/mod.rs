@@ -68,10 +68,11 @@ pub use writer::Writer;
 pub(crate) const COUNTED_VERSIONS: &str = "counted-versions";
 
 /// The file format of a history. It determines the defaults for the initial value and the meaning of a failed cas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Form {
     /// Formats ordered by time: Ordeal's JSON Lines, and records with call and return times.
+    #[default]
     Ordeal,
     /// Jepsen's and Knossos's format: EDN or a JSON array.
     Edn,
@@ -115,7 +116,7 @@ impl TimeScale {
 }
 
 /// A paired and validated history.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct History {
     pub(crate) header: Header,
     pub(crate) form: Form,
@@ -182,6 +183,16 @@ impl History {
         self.lacks_sessions.as_deref()
     }
 
+    /// A field of the header that [`Header`] does not name.
+    pub(crate) fn declared(&self, field: &str) -> Option<&serde_json::Value> {
+        self.header.other.get(field)
+    }
+
+    /// Whether a field of the header is `true`.
+    pub(crate) fn declares(&self, field: &str) -> bool {
+        self.declared(field).is_some_and(|it| *it == true)
+    }
+
     /// Sets a field of the header.
     pub fn declare(&mut self, field: &str, value: serde_json::Value) {
         self.header.other.insert(field.to_owned(), value);
@@ -218,11 +229,6 @@ impl History {
     /// # Panics
     /// If the history has no such operation.
     pub fn operation(&self, id: OpId) -> Operation<'_> {
-        assert!(
-            (id.0 as usize) < self.records.len(),
-            "the history has no operation {}",
-            id.0
-        );
         Operation::new(self, id, &self.records[id.0 as usize])
     }
 

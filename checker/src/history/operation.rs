@@ -1,13 +1,15 @@
 //! An operation: an invocation paired with its completion.
 
+use derive_more::Display;
 use serde::Serialize;
 
 use super::event::{Nanos, ProcessId};
 use super::pool::Word;
+use super::{Flaw, HistoryError};
 use super::{History, Value};
 
 /// The number of an operation in its history: operations are numbered by their invocations, from 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, Display, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(transparent)]
 pub struct OpId(pub u32);
 
@@ -203,11 +205,50 @@ impl<'a> Operation<'a> {
 
     /// Whether its invocation or its completion has `:final? true`, as Maelstrom's final reads do.
     pub fn is_marked_final(self) -> bool {
-        let mut events = [self.invoked_index()].into_iter().chain(self.completed_index());
-        events.any(|index| {
-            let fields = self.history.other.get(&index);
-            fields.is_some_and(|fields| fields.get("final?").is_some_and(|mark| *mark == true))
-        })
+        self.marks("final?").any(|mark| *mark == true)
+    }
+
+    /// The values of an unrecognized field in its invocation and its completion.
+    pub(crate) fn marks(self, field: &'a str) -> impl Iterator<Item = &'a serde_json::Value> {
+        let events = [self.invoked_index()].into_iter().chain(self.completed_index());
+        events.filter_map(move |index| self.history.other.get(&index)?.get(field))
+    }
+
+    /// The position of the invocation in the checked event order.
+    #[inline]
+    pub(crate) fn start(self) -> u32 {
+        self.record.invoked
+    }
+
+    /// The position of the completion, or [`NEVER`] if the operation is indeterminate.
+    #[inline]
+    pub(crate) fn end(self) -> u32 {
+        self.record.completed
+    }
+
+    /// Whether it completed before `other` was invoked.
+    pub(crate) fn precedes(self, other: Operation<'_>) -> bool {
+        self.end() < other.start()
+    }
+
+    /// The error for a flaw in this operation.
+    pub(crate) fn malformed(self, flaw: Flaw) -> HistoryError {
+        self.history.malformed(self.id, flaw)
+    }
+
+    /// The error for an operation that a checker cannot accept.
+    pub(crate) fn refuse(self, problem: impl Into<String>) -> HistoryError {
+        self.malformed(Flaw::Field(problem.into()))
+    }
+
+    /// The error for a function that is not among those `known` to the model.
+    pub(crate) fn unknown_function(self, model: impl ToString, known: &str) -> HistoryError {
+        self.malformed(Flaw::unknown_function(self.f(), model, known))
+    }
+
+    /// The error for an argument or result that its function cannot have.
+    pub(crate) fn wrong_value(self, wanted: &'static str, found: impl ToString) -> HistoryError {
+        self.malformed(Flaw::wrong_value(self.f(), wanted, found))
     }
 
     pub(crate) fn record(self) -> &'a Record {

@@ -7,6 +7,7 @@
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
+use itertools::Itertools;
 use rustc_hash::FxBuildHasher;
 
 use super::value::{Real, Value};
@@ -266,22 +267,16 @@ impl<'a> Packed<'a> {
     pub(crate) fn to_value(self) -> Value {
         let (tag, rest) = (self.0[0], &self.0[1..]);
         match tag {
-            ..SMALL => Value::Int(tag.into()),
+            ..SMALL | INT16 | INT32 | INT64 => self.as_int().into(),
             NIL => Value::Nil,
             FALSE | TRUE => Value::Bool(tag == TRUE),
             NAME..INT16 => NAMES[usize::from(tag - NAME)].into(),
-            INT16 => Value::Int(i16::from_le_bytes(array(rest)).into()),
-            INT32 => Value::Int(i32::from_le_bytes(array(rest)).into()),
-            INT64 => Value::Int(i64::from_le_bytes(array(rest))),
             FLOAT => Value::Float(Real(f64::from_le_bytes(array(rest)))),
             _ => match tag & !LONG {
                 STR => self.string().into(),
                 BIG => Value::Big(self.string().into()),
                 LIST => Value::List(self.content().iter().map(Packed::to_value).collect()),
-                _ => {
-                    let mut parts = self.content().iter().map(Packed::to_value);
-                    Value::Map(std::iter::from_fn(|| parts.next().zip(parts.next())).collect())
-                }
+                _ => Value::Map(self.content().iter().map(Packed::to_value).tuples().collect()),
             },
         }
     }

@@ -54,14 +54,10 @@ impl History {
                     record.output = output;
                 } else if record.outcome == Outcome::Ok {
                     let operation = self.operation(OpId(at as u32));
-                    let flaw = Flaw::CompletesAnother {
-                        process: operation.process().0,
-                        what: "key",
-                        found: self.pool.value(completed_key).to_string(),
-                        invoked: self.pool.value(key).to_string(),
-                        open_line: operation.line(),
-                    };
-                    return Err(self.malformed(operation.id(), flaw));
+                    let (found, invoked) = (self.pool.value(completed_key), self.pool.value(key));
+                    return Err(
+                        operation.malformed(Flaw::completes_another(operation, "key", found, invoked))
+                    );
                 }
             }
             // As in the EDN reader, a write may name its value only when it completes.

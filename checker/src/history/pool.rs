@@ -1,9 +1,10 @@
 //! Interned values, so that operations need no allocations of their own.
 
-use std::hash::{Hash, Hasher};
+use std::hash::BuildHasher;
+use std::hash::Hash;
 
 use hashbrown::HashTable;
-use rustc_hash::FxHasher;
+use rustc_hash::FxBuildHasher;
 
 use super::Value;
 use super::packed::{Packed, Packer};
@@ -302,11 +303,7 @@ impl Pool {
 fn hash(value: &Value) -> u64 {
     match value {
         Value::Str(text) => hash_text(text),
-        other => {
-            let mut hasher = FxHasher::default();
-            other.hash(&mut hasher);
-            hasher.finish()
-        }
+        other => FxBuildHasher.hash_one(other),
     }
 }
 
@@ -323,9 +320,7 @@ pub(crate) fn is_scan(f: &str) -> bool {
 
 /// The hash by which a pool looks up a string.
 pub(crate) fn hash_text(text: &str) -> u64 {
-    let mut hasher = FxHasher::default();
-    text.hash(&mut hasher);
-    hasher.finish()
+    FxBuildHasher.hash_one(text)
 }
 
 #[cfg(test)]

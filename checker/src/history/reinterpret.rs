@@ -91,7 +91,7 @@ impl History {
             };
             let observed = (op.key_word(), self.pool.value(word));
             let write = *completed.get(&observed)?;
-            (!invoked.contains(&observed) && write.record().invoked < op.record().completed).then_some(write)
+            (!invoked.contains(&observed) && write.start() < op.end()).then_some(write)
         })
     }
 }

@@ -139,12 +139,6 @@ impl History {
     /// The flaw for a completion whose value contradicts its invocation.
     pub(super) fn other_value(&self, op: OpId, output: Word) -> Flaw {
         let operation = self.operation(op);
-        Flaw::CompletesAnother {
-            process: operation.process().0,
-            what: "value",
-            found: self.pool.value(output).to_string(),
-            invoked: operation.input().to_string(),
-            open_line: operation.line(),
-        }
+        Flaw::completes_another(operation, "value", self.pool.value(output), operation.input())
     }
 }

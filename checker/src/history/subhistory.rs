@@ -28,12 +28,9 @@ impl Subhistories {
         if let Some(&key) = history.keys.first()
             && history.keys.iter().all(|other| *other == key)
         {
-            let moments = in_order(history);
-            let starts = vec![0, moments.len()];
             return Subhistories {
                 keys: vec![key],
-                moments,
-                starts,
+                ..Subhistories::whole(history)
             };
         }
         let mut numbers = Numbers::default();
@@ -86,11 +83,7 @@ impl Subhistories {
     }
 
     pub(crate) fn moments<'a>(&'a self, history: &'a History, at: usize) -> Moments<'a> {
-        Moments {
-            history,
-            packed: &self.moments[self.starts[at]..self.starts[at + 1]],
-            complete: None,
-        }
+        Moments::all(history, &self.moments[self.starts[at]..self.starts[at + 1]])
     }
 
     /// Subhistories by size, the largest first.
@@ -196,6 +189,11 @@ impl<'a> Moments<'a> {
         self.iter().filter(|&(_, completes)| completes).map(|(op, _)| op)
     }
 
+    /// The position of an operation's completion among these moments.
+    pub(crate) fn completion(&self, op: OpId) -> Option<usize> {
+        self.iter().position(|moment| moment == (op, true))
+    }
+
     pub(crate) fn history(&self) -> &'a History {
         self.history
     }
@@ -252,7 +250,7 @@ impl<'a> Moments<'a> {
     pub(crate) fn has_completed(&self, operation: Operation<'_>) -> bool {
         match self.complete {
             Some(complete) => complete.contains(&operation.id()),
-            None => operation.record().completed != NEVER,
+            None => operation.end() != NEVER,
         }
     }
 

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
+use derive_more::From;
+use itertools::Itertools;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -11,14 +13,16 @@ use serde_json::value::RawValue;
 /// All history formats share this type. JSON `null`, EDN `nil` and a missing field are all [`Value::Nil`]. EDN
 /// keywords and symbols become strings, and EDN sets and lists become lists. Two values are equal when they have
 /// the same kind and content; the order of a map's entries does not matter.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, From, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Value {
     /// Nothing: a missing key, or no argument.
     #[default]
     Nil,
     /// True or false.
+    #[from]
     Bool(bool),
     /// An integer.
+    #[from]
     Int(i64),
     /// A number with a fraction or an exponent.
     Float(Real),
@@ -26,8 +30,10 @@ pub enum Value {
     /// so that no precision is lost.
     Big(Box<str>),
     /// A string.
+    #[from(&str, String)]
     Str(Box<str>),
     /// Several values in order.
+    #[from]
     List(Vec<Value>),
     /// Entries sorted by key, each key once.
     Map(Vec<(Value, Value)>),
@@ -79,6 +85,11 @@ impl Value {
             Value::List(elements) => Some(elements),
             _ => None,
         }
+    }
+
+    /// The elements of a list. Any other value has none.
+    pub(crate) fn items(&self) -> &[Value] {
+        self.as_list().unwrap_or_default()
     }
 
     /// The entries sorted by key, if it is a map.
@@ -170,42 +181,12 @@ impl From<serde_json::Value> for Value {
     }
 }
 
-impl From<bool> for Value {
-    fn from(truth: bool) -> Self {
-        Value::Bool(truth)
-    }
-}
-
-impl From<i64> for Value {
-    fn from(number: i64) -> Self {
-        Value::Int(number)
-    }
-}
-
 impl From<u64> for Value {
     fn from(number: u64) -> Self {
         match i64::try_from(number) {
             Ok(number) => Value::Int(number),
             Err(_) => Value::Big(number.to_string().into()),
         }
-    }
-}
-
-impl From<&str> for Value {
-    fn from(text: &str) -> Self {
-        Value::Str(text.into())
-    }
-}
-
-impl From<String> for Value {
-    fn from(text: String) -> Self {
-        Value::Str(text.into())
-    }
-}
-
-impl From<Vec<Value>> for Value {
-    fn from(elements: Vec<Value>) -> Self {
-        Value::List(elements)
     }
 }
 
@@ -242,19 +223,10 @@ impl fmt::Display for Value {
                     write!(out, "{shown:?}{cut}")
                 }
             }
-            Value::List(elements) => {
-                out.write_str("[")?;
-                for (at, element) in elements.iter().enumerate() {
-                    write!(out, "{}{element}", if at == 0 { "" } else { " " })?;
-                }
-                out.write_str("]")
-            }
+            Value::List(elements) => write!(out, "[{}]", elements.iter().format(" ")),
             Value::Map(entries) => {
-                out.write_str("{")?;
-                for (at, (key, value)) in entries.iter().enumerate() {
-                    write!(out, "{}{key}: {value}", if at == 0 { "" } else { ", " })?;
-                }
-                out.write_str("}")
+                let entries = entries.iter().map(|(key, value)| format!("{key}: {value}"));
+                write!(out, "{{{}}}", entries.format(", "))
             }
         }
     }

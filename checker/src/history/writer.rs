@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 
 use super::event::{Event, Process};
-use super::header::{FORM_VERSION, Header};
+use super::header::Header;
 use super::value::Exact;
 
 /// Writes a history as it grows.
@@ -32,10 +32,7 @@ impl<W: Write> Writer<W> {
             out,
             line: Vec::with_capacity(BUFFER + 1024),
         };
-        writer.put(&Numbered {
-            ordeal: FORM_VERSION,
-            header,
-        })?;
+        writer.put(&header.line())?;
         Ok(writer)
     }
 
@@ -76,32 +73,16 @@ impl<W: Write> Writer<W> {
     }
 
     fn hand_on(&mut self) -> io::Result<()> {
-        let mut handed = 0;
-        while handed < self.line.len() {
-            match self.out.write(&self.line[handed..]) {
-                Ok(0) => {
-                    self.line.drain(..handed);
-                    return Err(io::ErrorKind::WriteZero.into());
-                }
-                Ok(count) => handed += count,
+        while !self.line.is_empty() {
+            match self.out.write(&self.line) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(count) => drop(self.line.drain(..count)),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => {
-                    self.line.drain(..handed);
-                    return Err(error);
-                }
+                Err(error) => return Err(error),
             }
         }
-        self.line.clear();
         Ok(())
     }
-}
-
-/// The header line: the format version, then the header's fields.
-#[derive(Serialize)]
-struct Numbered<'a> {
-    ordeal: u64,
-    #[serde(flatten)]
-    header: &'a Header,
 }
 
 impl Serialize for Process {

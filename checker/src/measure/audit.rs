@@ -3,7 +3,7 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::Serialize;
 
-use crate::history::{Flaw, History, HistoryError, Operation, Outcome, Value, Word};
+use crate::history::{History, HistoryError, Operation, Outcome, Value, Word};
 use crate::sort::ColdSort;
 use crate::verdict::Validity;
 
@@ -38,8 +38,7 @@ pub(super) fn audit<'a>(
     let (mut checked_count, mut violation_count, mut violations) = (0, 0, Vec::new());
     for operation in history.operations() {
         if !functions.contains(&operation.f()) {
-            let flaw = Flaw::unknown_function(operation.f(), question, functions.join(", "));
-            return Err(history.malformed(operation.id(), flaw));
+            return Err(operation.unknown_function(question, &functions.join(", ")));
         }
         if operation.f() != functions[0] || operation.outcome() != Outcome::Ok || !selected(operation) {
             continue;
@@ -68,11 +67,6 @@ pub(super) fn audit<'a>(
 
 fn describe(operation: Operation<'_>) -> String {
     format!("process {} (line {})", operation.process(), operation.line())
-}
-
-fn wrong_result(operation: Operation<'_>, wanted: &'static str) -> HistoryError {
-    let flaw = Flaw::wrong_value(operation.f(), wanted, operation.output());
-    operation.history.malformed(operation.id(), flaw)
 }
 
 /// Checks that no two `generate` operations on one key returned the same id.
@@ -126,7 +120,7 @@ pub fn comments(history: &History) -> Result<Audit, HistoryError> {
             let values = match &output {
                 Value::Nil => &[][..],
                 Value::List(values) => values,
-                _ => return Err(wrong_result(read, "no argument and returns a list")),
+                _ => return Err(read.wrong_value("no argument and returns a list", &output)),
             };
             let written = values
                 .iter()
@@ -166,7 +160,7 @@ pub fn subkeys(history: &History) -> Result<Audit, HistoryError> {
             let values = match (read.key(), output.as_list()) {
                 (Some(_), Some(values)) => values,
                 (None, Some([_, Value::List(values)])) => values,
-                _ => return Err(wrong_result(read, WANTED)),
+                _ => return Err(read.wrong_value(WANTED, &output)),
             };
             let gap = values
                 .iter()

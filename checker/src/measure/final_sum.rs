@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 
 use super::audit::{Audit, audit};
-use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, ProcessId, Value, Word};
+use crate::history::{History, HistoryError, OpId, Operation, Outcome, ProcessId, Value, Word};
 use crate::sort::ColdSort;
 use crate::verdict::Validity;
 
@@ -79,10 +79,8 @@ fn final_reads(history: &History) -> impl Fn(Operation<'_>) -> bool {
 }
 
 fn integer(operation: Operation<'_>, value: &Value) -> Result<i128, HistoryError> {
-    value.as_int().map(i128::from).ok_or_else(|| {
-        let flaw = Flaw::wrong_value(operation.f(), "an integer", value);
-        operation.history.malformed(operation.id(), flaw)
-    })
+    let number = value.as_int().map(i128::from);
+    number.ok_or_else(|| operation.wrong_value("an integer", value))
 }
 
 /// The adds of one counter.

@@ -15,11 +15,13 @@
 //! latency runs from the invocation of the add to the completion of the first read that saw it. An **unexpected**
 //! element was seen although its add had failed or had not been invoked.
 
+use std::collections::BTreeMap;
+
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::Serialize;
 
 use super::quantiles::Quantiles;
-use crate::history::{Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Value, Word};
+use crate::history::{History, HistoryError, Nanos, OpId, Operation, Outcome, Value, Word};
 use crate::sort::ColdSort;
 use crate::verdict::{Asked, Validity};
 
@@ -117,25 +119,20 @@ const LISTED: usize = 32;
 /// [`HistoryError::Malformed`] if there is an operation other than `add` (Maelstrom's `broadcast`) and `read`, or
 /// a read returned no list.
 pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError> {
-    let mut sets: FxHashMap<Word, Set> = FxHashMap::default();
+    let mut sets: BTreeMap<Word, Set> = BTreeMap::new();
     // Within one instant, the file order may differ from the checked event order.
     let mut operations: Vec<Operation<'_>> = history.operations().collect();
-    operations.cold_sort_by_key(|operation| operation.record().invoked);
+    operations.cold_sort_by_key(|operation| operation.start());
     for operation in operations {
         let set = sets.entry(operation.key_word()).or_default();
         match operation.f() {
             "add" | "broadcast" => set.add(operation),
             "read" => set.read(operation)?,
-            other => {
-                let flaw = Flaw::unknown_function(other, "set-full", "add (broadcast), read");
-                return Err(history.malformed(operation.id(), flaw));
-            }
+            _ => return Err(operation.unknown_function("set-full", "add (broadcast), read")),
         }
     }
-    let mut sets: Vec<(Word, Set)> = sets.into_iter().collect();
-    sets.cold_sort_by_key(|(key, _)| *key);
     let init = history.header().init.clone().unwrap_or_default();
-    let init = init.as_list().unwrap_or_default().iter().cloned().collect();
+    let init = init.items().iter().cloned().collect();
     let mut tally = Tally::default();
     for (key, mut set) in sets {
         let key = key.present().map(|key| history.pool.value(key));
@@ -197,15 +194,12 @@ impl Set {
         let elements = match &output {
             Value::Nil => &[][..],
             Value::List(elements) => elements,
-            other => {
-                let flaw = Flaw::wrong_value("read", "no argument and returns a list", other);
-                return Err(operation.history.malformed(operation.id(), flaw));
-            }
+            other => return Err(operation.wrong_value("no argument and returns a list", other)),
         };
         let place = self.reads.len() as u32;
         self.reads.push(operation.id());
         let before = self.reach.last().copied().unwrap_or(0);
-        self.reach.push(operation.record().completed.max(before));
+        self.reach.push(operation.end().max(before));
         let mut times: FxHashMap<&Value, usize> = FxHashMap::default();
         for element in elements {
             *times.entry(element).or_default() += 1;
@@ -276,12 +270,12 @@ impl<'a> Subject<'a> {
         let adds = || followed.adds.iter().map(|&op| self.operation(op));
         let asked = adds()
             .filter(|add| add.outcome() != Outcome::Fail)
-            .min_by_key(|add| add.record().invoked);
-        let first_seen = self.seen().min_by_key(|read| read.record().completed);
+            .min_by_key(|add| add.start());
+        let first_seen = self.seen().min_by_key(|read| read.end());
         tally.attempts += usize::from(!followed.adds.is_empty());
         let acknowledged = adds()
             .filter(|add| add.outcome() == Outcome::Ok)
-            .min_by_key(|add| add.record().completed);
+            .min_by_key(|add| add.end());
         tally.acknowledged += usize::from(acknowledged.is_some());
         // An initial element is known from the start, even if it is added again.
         let Some(asked) = asked.filter(|_| !self.began_there) else {
@@ -293,7 +287,7 @@ impl<'a> Subject<'a> {
             }
             return;
         };
-        let seen_before = first_seen.is_some_and(|read| read.record().completed < asked.record().invoked);
+        let seen_before = first_seen.is_some_and(|read| read.precedes(asked));
         if seen_before {
             tally.unexpected.push(named(Some(asked.id()), 0.0));
         }
@@ -302,13 +296,11 @@ impl<'a> Subject<'a> {
             tally.recovered.push(named(Some(asked.id()), took));
         }
         let known = [acknowledged, first_seen].into_iter().flatten();
-        let known = known.min_by_key(|event| event.record().completed);
+        let known = known.min_by_key(|event| event.end());
         let present = self.seen().next_back();
         let absent = self.last_absent(asked);
-        let invoked = |read: Option<Operation<'_>>| read.map(|read| read.record().invoked);
-        let is_known_by = |absent: Operation<'_>| {
-            known.is_some_and(|known| known.record().completed < absent.record().invoked)
-        };
+        let invoked = |read: Option<Operation<'_>>| read.map(Operation::start);
+        let is_known_by = |absent: Operation<'_>| known.is_some_and(|known| known.precedes(absent));
         match (present, absent) {
             (Some(_), absent) if invoked(absent) < invoked(present) => {
                 let missed = absent.filter(|&absent| is_known_by(absent)).zip(known);
@@ -346,14 +338,14 @@ impl<'a> Subject<'a> {
         let mut seen = self.followed.seen.iter().rev().peekable();
         for place in (0..self.set.reads.len() as u32).rev() {
             // All remaining reads completed before the add was invoked.
-            if self.set.reach[place as usize] < asked.record().invoked {
+            if self.set.reach[place as usize] < asked.start() {
                 return None;
             }
             if seen.next_if(|&&next| next == place).is_some() {
                 continue;
             }
             let read = self.operation(self.set.reads[place as usize]);
-            if read.record().completed > asked.record().invoked {
+            if read.end() > asked.start() {
                 return Some(read);
             }
         }

@@ -15,6 +15,8 @@
 //! value counts as a read. If a value was written more than once, the write that makes the read least stale is
 //! used.
 
+use std::collections::BTreeMap;
+
 use rustc_hash::FxHashMap;
 use serde::Serialize;
 
@@ -98,19 +100,15 @@ pub fn stale_bound(
     limits: StaleLimits,
 ) -> Result<StaleBound, CheckError> {
     let domain = registers(history, options, options.model.unwrap_or(ModelName::Kv));
-    domain
-        .validate(history)
-        .map_err(|(op, flaw)| history.malformed(op, flaw))?;
-    let mut keys: FxHashMap<Word, Key> = FxHashMap::default();
+    domain.validate(history)?;
+    let mut keys: BTreeMap<Word, Key> = BTreeMap::new();
     // Within one instant, the file order may differ from the checked event order.
     let mut operations: Vec<Operation<'_>> = history.operations().collect();
-    operations.cold_sort_by_key(|operation| operation.record().invoked);
+    operations.cold_sort_by_key(|operation| operation.start());
     for operation in operations {
         let key = keys.entry(operation.key_word()).or_default();
         key.take(&domain, operation).map_err(CheckError::NoMeasure)?;
     }
-    let mut keys: Vec<(Word, Key)> = keys.into_iter().collect();
-    keys.cold_sort_by_key(|(key, _)| *key);
     let mut tally = Tally::default();
     for (_, key) in keys {
         key.check(history, &domain, &mut tally);
@@ -150,10 +148,6 @@ impl Key {
             return Ok(());
         };
         let op = operation.id();
-        let pair = || match &call.input {
-            Value::List(pair) if pair.len() == 2 => Some((pair[0].clone(), pair[1].clone())),
-            _ => None,
-        };
         let refuse = |what: &str| {
             let place = operation.history.place(operation);
             Err(format!("{place}: stale-bound cannot measure {what}"))
@@ -169,11 +163,11 @@ impl Key {
                 self.reads.extend(current.clone().map(|current| (op, current)));
             }
             ("cas", result) => {
-                if let Some((expected, new)) = pair() {
+                if let [expected, new] = call.input.items() {
                     if matches!(result, Observed::Ok(..)) {
-                        self.reads.push((op, expected));
+                        self.reads.push((op, expected.clone()));
                     }
-                    self.write(operation, new, known);
+                    self.write(operation, new.clone(), known);
                 }
             }
             _ => {}
@@ -206,11 +200,11 @@ impl Key {
             let read = history.operation(*read);
             let write = &mut self.writes[*writer];
             // The read part of a cas observes the replaced value, never the cas's own write.
-            if read.id() == write.op || read.record().completed < write.invoked {
+            if read.id() == write.op || read.end() < write.invoked {
                 continue;
             }
             let by = By {
-                place: read.record().completed,
+                place: read.end(),
                 at: read.completed_at().unwrap_or_default(),
             };
             write.effect = Some(write.effect.map_or(by, |known| known.min(by)));
@@ -224,7 +218,7 @@ impl Key {
         for (op, value) in &self.reads {
             tally.reads += 1;
             let read = history.operation(*op);
-            let invoked = read.record().invoked;
+            let invoked = read.start();
             let mut candidates: Vec<Option<usize>> = Vec::new();
             if *value == domain.rules.init {
                 candidates.push(None);
@@ -239,9 +233,7 @@ impl Key {
                 tally.impossible.push(*op);
                 continue;
             }
-            candidates.retain(|writer| {
-                writer.is_none_or(|writer| self.writes[writer].invoked < read.record().completed)
-            });
+            candidates.retain(|writer| writer.is_none_or(|writer| self.writes[writer].invoked < read.end()));
             if candidates.is_empty() {
                 tally.early += 1;
                 tally.impossible.push(*op);

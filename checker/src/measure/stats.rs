@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools;
 use rustc_hash::FxHashSet;
 use serde::Serialize;
 
+use super::Quantiles;
 use crate::history::{EventKind, Form, History, Nanos, Operation, Outcome};
 
 /// Counts and times of a history.
@@ -136,18 +138,15 @@ impl FunctionStats {
         }
     }
 
-    fn with(mut self, mut latencies: Vec<u64>) -> FunctionStats {
-        latencies.sort_unstable();
-        let last = latencies.len().saturating_sub(1);
-        // Nearest rank: the smallest latency that this fraction of the operations did not exceed.
-        let rank = |part: f64| latencies[((part * latencies.len() as f64).ceil() as usize).max(1) - 1];
-        self.latency = (!latencies.is_empty()).then(|| Latency {
-            min: latencies[0],
-            p50: rank(0.5),
-            p90: rank(0.9),
-            p99: rank(0.99),
-            p999: rank(0.999),
-            max: latencies[last],
+    fn with(mut self, latencies: Vec<u64>) -> FunctionStats {
+        let min = latencies.iter().copied().min().unwrap_or(0);
+        self.latency = Quantiles::of(latencies).map(|it| Latency {
+            min,
+            p50: it.p50,
+            p90: it.p90,
+            p99: it.p99,
+            p999: it.p999,
+            max: it.max,
         });
         self
     }
@@ -173,12 +172,8 @@ impl Span {
             .flat_map(|operation| [Some(operation.invoked_at()), operation.completed_at()])
             .flatten();
         let times = of_operations.chain(history.nemesis_events().iter().map(|event| event.time));
-        let (mut from, mut to) = (None, None);
-        for time in times {
-            from = Some(from.map_or(time, |from: Nanos| from.min(time)));
-            to = Some(to.map_or(time, |to: Nanos| to.max(time)));
-        }
-        Some(Span { from: from?, to: to? })
+        let (from, to) = times.minmax().into_option()?;
+        Some(Span { from, to })
     }
 }
 

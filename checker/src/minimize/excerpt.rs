@@ -5,6 +5,7 @@
 //! unrelated read. So the writers are included as indeterminate operations, which cannot cause a false
 //! positive. If that is not enough, any other operations that the violation needs are added.
 
+use itertools::Itertools;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Kept, events};
@@ -92,12 +93,10 @@ impl Excerpt<'_> {
         // For a stale read of a bank, also keep the transfers invoked before the last completion in `whole`. Omitting
         // one would make later balances look wrong.
         if self.found.anomaly == Anomaly::Isolation(AnomalyKind::StaleRead) && self.model == ModelName::Bank {
-            let ends = whole
-                .iter()
-                .map(|&op| self.history.operation(op).record().completed);
+            let ends = whole.iter().map(|&op| self.history.operation(op).end());
             let end = ends.filter(|&end| end != NEVER).max().unwrap_or(NEVER);
             let transfers = self.history.operations().filter(|op| op.f() == "transfer");
-            let before = transfers.filter(|op| op.outcome() != Outcome::Fail && op.record().invoked < end);
+            let before = transfers.filter(|op| op.outcome() != Outcome::Fail && op.start() < end);
             wrote.extend(before.map(Operation::id));
         }
         let mut kept: Vec<Kept> = whole
@@ -185,7 +184,7 @@ impl Excerpt<'_> {
             (ModelName::ListAppend, Value::List(steps)) => {
                 let lists = steps.iter().filter_map(|step| version(step, true));
                 let elements = |(key, list): Version| {
-                    let elements = list.as_list().unwrap_or_default().to_vec();
+                    let elements = list.items().to_vec();
                     elements.into_iter().map(move |element| (key.clone(), element))
                 };
                 lists.flat_map(elements).collect()
@@ -198,14 +197,8 @@ impl Excerpt<'_> {
 
 /// The versions in the result of a scan.
 fn scanned(found: &Value) -> Vec<Version> {
-    let pair = |entry: &Value| {
-        entry
-            .as_list()?
-            .first()
-            .cloned()
-            .zip(entry.as_list()?.get(1).cloned())
-    };
-    let pairs = found.as_list().unwrap_or_default().iter().filter_map(pair);
+    let pair = |entry: &Value| entry.items().iter().cloned().next_tuple();
+    let pairs = found.items().iter().filter_map(pair);
     pairs
         .chain(found.as_map().unwrap_or_default().iter().cloned())
         .collect()

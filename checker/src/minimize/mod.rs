@@ -117,7 +117,7 @@ fn makers(history: &History, kept: &[Kept], init: &Value) -> Vec<Kept> {
             continue;
         }
         // Take the last write invoked before the read completed.
-        let begun = |write: &Operation<'_>| write.record().invoked < reader.record().completed;
+        let begun = |write: &Operation<'_>| write.start() < reader.end();
         let writes = history.operations().filter(begun);
         let writes = writes.filter(|write| write.outcome() != Outcome::Fail && makes(write.id()));
         makers.extend(writes.last().map(|write| Kept {
@@ -218,10 +218,9 @@ fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found:
         "delete-results",
         "counted-versions",
     ] {
-        let value = old.other.get(setting);
-        header
-            .other
-            .extend(value.map(|value| (setting.to_owned(), value.clone())));
+        if let Some(value) = old.other.get(setting) {
+            header.other.insert(setting.to_owned(), value.clone());
+        }
     }
     if let Some(total) = options.transactions.bank.total {
         header.other.insert("total-amount".to_owned(), total.into());
@@ -255,11 +254,7 @@ fn completion(operation: Operation<'_>, index: u64, time: Nanos, process: Proces
     event.other.clear();
     event.rev = operation.told_rev();
     event.value = operation.output();
-    event.kind = match operation.outcome() {
-        Outcome::Ok => EventKind::Ok,
-        Outcome::Fail => EventKind::Fail,
-        Outcome::Info => EventKind::Info,
-    };
+    event.kind = operation.outcome().kind();
     event.error = operation.error().map(str::to_owned);
     event.current = operation.current();
     event

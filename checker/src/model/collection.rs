@@ -47,8 +47,8 @@ impl Role {
 pub(crate) fn returned(operation: Operation<'_>) -> Cow<'_, [Value]> {
     let pool = &operation.history.pool;
     match pool.parts(operation.record().output) {
-        Parts::Shared(value) => Cow::Borrowed(value.as_list().unwrap_or_default()),
-        _ => Cow::Owned(operation.output().as_list().unwrap_or_default().to_vec()),
+        Parts::Shared(value) => Cow::Borrowed(value.items()),
+        _ => Cow::Owned(operation.output().items().to_vec()),
     }
 }
 

@@ -53,7 +53,7 @@ impl<'h> Contents<'h> {
             Collection::Fifo => State::Fifo(VecDeque::new()),
             Collection::Bag => State::Bag(Copies::wanted_by(moments, &roles, &mut numbering)),
         };
-        for element in init.as_list().unwrap_or_default() {
+        for element in init.items() {
             state.insert(numbering.value(element));
         }
         Contents {

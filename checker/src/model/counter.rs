@@ -1,6 +1,6 @@
 //! The counter model.
 
-use super::{Collection, General, Guarded, Invocation, Model, Observed};
+use super::{Collection, General, Invocation, Model, Observed};
 use crate::history::Value;
 
 /// `add` n, `read` -> n. A read of nil counts as 0: many stores have no counter before the first add.
@@ -14,23 +14,13 @@ pub(crate) struct Counter {
 impl Counter {
     /// The counter domain with the given initial value. Nil counts as 0.
     pub(crate) fn domain(init: &Value) -> Result<General<Counter>, String> {
-        let init = match init {
-            Value::Nil => 0,
-            Value::Int(number) => *number,
-            other => {
-                return Err(format!(
-                    "a counter's initial value must be an integer, not {other}"
-                ));
-            }
-        };
-        let functions = &["add", "read"];
+        let count = if init.is_nil() { Some(0) } else { init.as_int() };
+        let init =
+            count.ok_or_else(|| format!("a counter's initial value must be an integer, not {init}"))?;
         Ok(General {
-            name: "counter",
-            model: Guarded::new(Counter { init }),
-            functions,
             flaw,
-            init: Value::Int(init),
             collection: Some(Collection::Counter),
+            ..General::new("counter", Counter { init }, &["add", "read"], Value::Int(init))
         })
     }
 }

@@ -85,10 +85,5 @@ const NEEDS_PROGRAM: &str = "this history is checked by its workload's own progr
 
 /// Whether the header declares the queue unordered.
 fn is_bag(history: &History) -> bool {
-    history
-        .header()
-        .other
-        .get("queue")
-        .and_then(serde_json::Value::as_str)
-        == Some("bag")
+    history.declared("queue").is_some_and(|kind| kind == "bag")
 }

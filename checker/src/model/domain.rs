@@ -4,7 +4,8 @@ use rustc_hash::FxHashSet;
 
 use super::register::{FUNCTIONS, Function, RegisterRules, Versioned, appended, register_call};
 use super::{Collection, Guarded, Invocation, Model, WordRegister};
-use crate::history::{Flaw, History, Moments, OpId, Operation, Value};
+use crate::history::HistoryError;
+use crate::history::{Flaw, History, Moments, Operation, Value};
 use crate::verdict::CasFail;
 
 /// A model, together with the translation of a history's operations into its invocations.
@@ -67,7 +68,7 @@ pub(crate) trait Domain: Sync {
 
     /// Rejects histories with operations that the model does not support. The other methods may assume that this
     /// check has passed.
-    fn validate(&self, history: &History) -> Result<(), (OpId, Flaw)>;
+    fn validate(&self, history: &History) -> Result<(), HistoryError>;
 }
 
 /// The values that the completed operations must have found; see [`Model::needs`].
@@ -143,16 +144,13 @@ impl Domain for Registers {
         Some(WordRegister::new(history, &self.rules))
     }
 
-    fn validate(&self, history: &History) -> Result<(), (OpId, Flaw)> {
+    fn validate(&self, history: &History) -> Result<(), HistoryError> {
         let functions: Vec<Option<Function>> = history.functions.iter().map(|f| Function::named(f)).collect();
         for operation in history.operations() {
             match functions[usize::from(operation.record().f)] {
-                None => {
-                    let flaw = Flaw::unknown_function(operation.f(), self.name, FUNCTIONS);
-                    return Err((operation.id(), flaw));
-                }
+                None => return Err(operation.unknown_function(self.name, FUNCTIONS)),
                 Some(Function::Cas) if !operation.record().input.is_pair() => {
-                    register_call(operation, &self.rules, true).map_err(|flaw| (operation.id(), flaw))?;
+                    register_call(operation, &self.rules, true).map_err(|flaw| operation.malformed(flaw))?;
                 }
                 Some(_) => {}
             }

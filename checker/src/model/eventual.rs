@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Builtin, CheckError, Domain, Effect, Function, Set, choose_init, model_of, registers};
-use crate::history::{Event, Flaw, History, Nanos, Operation, Outcome, Value, faults};
+use crate::history::{Event, History, Nanos, Operation, Outcome, Value, faults};
 use crate::verdict::{Anomaly, CheckOptions, ModelName};
 
 /// Parts of the names of the nemesis events at which a node may forget what it has seen.
@@ -511,7 +511,7 @@ fn silent<'a>(history: &'a History, keys: &BTreeMap<Option<Value>, Vec<Access<'a
 }
 
 fn precedes(first: &Access<'_>, second: &Access<'_>) -> bool {
-    first.op.record().completed < second.op.record().invoked
+    first.op.precedes(second.op)
 }
 
 /// When the last fault had ended. A run records when its nodes were ready again.
@@ -533,14 +533,10 @@ fn accesses<'a>(
     domain: &impl Domain,
     is_set: bool,
 ) -> Result<BTreeMap<Option<Value>, Vec<Access<'a>>>, CheckError> {
-    domain
-        .validate(history)
-        .map_err(|(op, flaw)| history.malformed(op, flaw))?;
+    domain.validate(history)?;
     let mut keys = BTreeMap::<_, Vec<_>>::new();
     for op in history.operations() {
-        let call = domain
-            .call(op, true)
-            .map_err(|flaw| history.malformed(op.id(), flaw))?;
+        let call = domain.call(op, true).map_err(|flaw| op.malformed(flaw))?;
         let effect = call
             .map(|call| Effect::of(domain.name(), &call))
             .unwrap_or_default();
@@ -548,7 +544,7 @@ fn accesses<'a>(
             Some(Function::Append) => {
                 let problem =
                     "eventual consistency has no rule for appends; use get, set, cas and delete, or a set";
-                return Err(history.malformed(op.id(), Flaw::Field(problem.to_owned())).into());
+                return Err(op.refuse(problem).into());
             }
             Some(Function::Get | Function::Cas | Function::Delete) => effect.made,
             Some(Function::Set) | None => Some(op.input()),

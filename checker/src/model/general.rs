@@ -1,6 +1,7 @@
 //! The domain of any [`Model`] other than the register.
 
 use super::{Collection, Domain, Guarded, Invocation, Model, Observed, Role, dequeue};
+use crate::history::HistoryError;
 use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
 
 /// A domain that passes operations to the model as recorded. Failed operations have no effect.
@@ -17,6 +18,17 @@ pub(crate) struct General<M> {
 }
 
 impl<M> General<M> {
+    /// The domain of a model that accepts every operation of its `functions`, and is not a collection.
+    pub(crate) fn new(name: &'static str, model: M, functions: &'static [&'static str], init: Value) -> Self {
+        General {
+            name,
+            model: Guarded::new(model),
+            functions,
+            flaw: |_| None,
+            init,
+            collection: None,
+        }
+    }
     /// The same domain, with its model wrapped.
     pub(crate) fn map<N>(self, wrap: fn(M) -> N) -> General<N> {
         General {
@@ -65,7 +77,7 @@ impl<M: Model> Domain for General<M> {
             return vec![call];
         }
         if let Observed::Ok(drained, _) = &call.result {
-            let results = drained.as_list().unwrap_or_default().iter().cloned();
+            let results = drained.items().iter().cloned();
             return results.chain([Value::Nil]).map(Some).map(dequeue).collect();
         }
         // An indeterminate drain may have removed any number of elements. Only the elements that were certainly
@@ -84,11 +96,10 @@ impl<M: Model> Domain for General<M> {
         self.collection
     }
 
-    fn validate(&self, history: &History) -> Result<(), (OpId, Flaw)> {
+    fn validate(&self, history: &History) -> Result<(), HistoryError> {
         for operation in history.operations() {
             if !self.functions.is_empty() && !self.functions.contains(&operation.f()) {
-                let flaw = Flaw::unknown_function(operation.f(), self.name, self.functions.join(", "));
-                return Err((operation.id(), flaw));
+                return Err(operation.unknown_function(self.name, &self.functions.join(", ")));
             }
             if let Ok(Some(call)) = self.call(operation, true)
                 && let Some(wanted) = (self.flaw)(&call)
@@ -97,7 +108,7 @@ impl<M: Model> Domain for General<M> {
                     Observed::Ok(result, _) => format!("{} -> {result}", call.input),
                     Observed::Mismatch(_) | Observed::Unknown => call.input.to_string(),
                 };
-                return Err((operation.id(), Flaw::wrong_value(&call.f, wanted, found)));
+                return Err(operation.wrong_value(wanted, found));
             }
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Chooses the model of a history from the options, its header or its operations.
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 use thiserror::Error;
 
@@ -80,7 +81,7 @@ pub fn model_of(history: &History, options: &CheckOptions) -> Result<ModelName, 
         return Err(CheckError::Init { model, problem });
     }
     // An unknown queue kind must not silently default to FIFO.
-    match history.header().other.get("queue") {
+    match history.declared("queue") {
         Some(kind) if model == ModelName::Queue && !matches!(kind.as_str(), Some("fifo" | "bag")) => {
             let place = history
                 .file()
@@ -117,11 +118,8 @@ fn named_or_suggested(history: &History, options: &CheckOptions) -> Result<Model
     }
     of_steps(history)
         .or_else(|| of_functions(history))
-        .ok_or_else(|| {
-            let functions: Vec<&str> = history.functions.iter().map(|f| &**f).collect();
-            CheckError::NoModel {
-                functions: functions.join(", "),
-            }
+        .ok_or_else(|| CheckError::NoModel {
+            functions: history.functions.iter().join(", "),
         })
 }
 
@@ -170,11 +168,11 @@ fn of_functions(history: &History) -> Option<ModelName> {
 /// Whether an operation's first step is `[:send key value]` or `[:poll]`.
 fn sends_or_polls(operation: Operation<'_>) -> bool {
     let input = operation.input();
-    let step = input.as_list().and_then(|steps| steps.first()?.as_list());
-    matches!(
-        step.and_then(|step| step.first()?.as_str()),
-        Some("send" | "poll")
-    )
+    let f = input
+        .items()
+        .first()
+        .and_then(|step| step.items().first()?.as_str());
+    matches!(f, Some("send" | "poll"))
 }
 
 /// The model of a history whose values are lists of steps such as `[:w 1 2]`. Jepsen's workloads call such an operation
@@ -221,7 +219,7 @@ fn writes_keys_once(history: &History) -> bool {
 
 /// The function, key and value of each step of a transaction.
 fn steps(value: &Value) -> impl Iterator<Item = (&str, &Value, &Value)> {
-    let steps = value.as_list().unwrap_or_default().iter();
+    let steps = value.items().iter();
     steps.filter_map(|step| match step.as_list()? {
         [Value::Str(f), key, value] if matches!(&**f, "r" | "w" | "append" | "read" | "write") => {
             Some((&**f, key, value))
@@ -235,7 +233,7 @@ pub(crate) fn model_settings(history: &History, options: &CheckOptions, model: M
     let rules = RegisterRules {
         init: choose_init(history, options, model).value,
         cas_fail: options.cas_fail.unwrap_or(CasFail::Noop),
-        counts_versions: history.header().other.get(COUNTED_VERSIONS) == Some(&true.into()),
+        counts_versions: history.declares(COUNTED_VERSIONS),
     };
     ModelSettings { model, rules }
 }

@@ -83,21 +83,19 @@ fn written(operation: Operation<'_>) -> Option<Word> {
 fn observed_first(history: &History, value: Word) -> bool {
     let mut first_write: FxHashMap<Word, u32> = FxHashMap::default();
     for write in history.operations().filter(|&op| written(op) == Some(value)) {
-        first_write
-            .entry(write.key_word())
-            .or_insert(write.record().invoked);
+        first_write.entry(write.key_word()).or_insert(write.start());
     }
     history.operations().any(|op| {
         op.outcome() == Outcome::Ok
             && required(op) == Some(value)
             && first_write
                 .get(&op.key_word())
-                .is_none_or(|&invoked| op.record().completed < invoked)
+                .is_none_or(|&invoked| op.end() < invoked)
     })
 }
 
 fn steps_read_zero(steps: &Value) -> bool {
-    steps.as_list().unwrap_or_default().iter().any(|step| {
+    steps.items().iter().any(|step| {
         matches!(step.as_list(), Some([f, _, Value::Int(0)])
             if f.as_str().and_then(Function::named) == Some(Function::Get))
     })

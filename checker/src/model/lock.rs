@@ -1,6 +1,6 @@
 //! The lock model.
 
-use super::{General, Guarded, Invocation, Model, Observed};
+use super::{General, Invocation, Model, Observed};
 use crate::history::Value;
 
 /// A lock with `acquire`, `release` and `read`. The operation's value is the owner, since a process may retire
@@ -14,17 +14,10 @@ pub(crate) struct Lock {
 impl Lock {
     /// The lock domain with the given initial owner. Nil means that the lock starts free.
     pub(crate) fn domain(init: &Value) -> General<Lock> {
-        let holder = Some(init).filter(|owner| !owner.is_nil());
-        General {
-            name: "lock",
-            model: Guarded::new(Lock {
-                init: holder.cloned(),
-            }),
-            functions: &["acquire", "release", "read"],
-            flaw: |_| None,
-            init: init.clone(),
-            collection: None,
-        }
+        let model = Lock {
+            init: Some(init.clone()).filter(|owner| !owner.is_nil()),
+        };
+        General::new("lock", model, &["acquire", "release", "read"], init.clone())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The multi-register model, whose operations span keys, so that the history cannot be split.
 
 use super::shared::Table;
-use super::{General, Guarded, Invocation, Model, Observed};
+use super::{General, Invocation, Model, Observed};
 use crate::history::Value;
 
 /// `txn` [["read", k, nil], ["write", k, v]...] -> the same steps, with the values read filled in.
@@ -13,13 +13,10 @@ pub(crate) struct MultiRegister {
 impl MultiRegister {
     /// The domain in which every register has the initial value `init`.
     pub(crate) fn domain(init: &Value) -> General<MultiRegister> {
+        let model = MultiRegister { init: init.clone() };
         General {
-            name: "multi-register",
-            model: Guarded::new(MultiRegister { init: init.clone() }),
-            functions: &["txn", "read", "write"],
             flaw,
-            init: init.clone(),
-            collection: None,
+            ..General::new("multi-register", model, &["txn", "read", "write"], init.clone())
         }
     }
 }
@@ -118,11 +115,10 @@ impl Model for MultiRegister {
 
     fn only_observes(&self, operation: &Invocation) -> bool {
         let writes = |step: &Value| {
-            let f = step
-                .as_list()
-                .and_then(|parts| parts.first())
-                .and_then(Value::as_str);
-            matches!(f, Some("w" | "write" | "set"))
+            matches!(
+                step.items().first().and_then(Value::as_str),
+                Some("w" | "write" | "set")
+            )
         };
         match steps(operation) {
             Some(steps) => !steps.iter().any(writes),

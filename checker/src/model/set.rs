@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rustc_hash::FxHashSet;
 
 use super::shared::Elements;
-use super::{Collection, General, Guarded, Invocation, Model, Observed};
+use super::{Collection, General, Invocation, Model, Observed};
 use crate::history::Value;
 
 /// `add` x, `read` -> [x...] in any order.
@@ -29,12 +29,9 @@ impl Set {
             init: elements.into_iter().collect(),
         };
         Ok(General {
-            name: "set",
-            model: Guarded::new(model),
-            functions: &["add", "read"],
             flaw,
-            init,
             collection: Some(Collection::Set),
+            ..General::new("set", model, &["add", "read"], init)
         })
     }
 }
@@ -63,7 +60,7 @@ impl Model for Set {
                 Some(grown)
             }
             (_, Observed::Ok(seen, _)) => {
-                let seen = seen.as_list().unwrap_or_default();
+                let seen = seen.items();
                 // Cheap checks first: most mismatching reads are too short or soon show an absent element.
                 let possible =
                     seen.len() >= elements.len() && seen.iter().all(|seen| elements.contains(seen));
@@ -93,7 +90,7 @@ impl Model for Set {
     fn outgrown(&self, elements: &Elements, operation: &Invocation) -> bool {
         match &operation.result {
             Observed::Ok(seen, _) if operation.f == "read" => {
-                let seen: FxHashSet<&Value> = seen.as_list().unwrap_or_default().iter().collect();
+                let seen: FxHashSet<&Value> = seen.items().iter().collect();
                 elements.len() > seen.len() || elements.iter().any(|element| !seen.contains(element))
             }
             _ => false,

@@ -31,12 +31,7 @@ fn accesses(model: ModelName, f: &str, value: Value) -> Vec<(String, Value)> {
         [Value::Str(f), _, value] => Some((f.to_string(), value.clone())),
         _ => None,
     };
-    value
-        .as_list()
-        .unwrap_or_default()
-        .iter()
-        .filter_map(step)
-        .collect()
+    value.items().iter().filter_map(step).collect()
 }
 
 /// The shapes of all values that were written.

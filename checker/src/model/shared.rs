@@ -4,7 +4,6 @@
 //! structure, and each change costs only a few tree nodes. Hashes are updated incrementally, and comparisons skip
 //! shared nodes.
 
-use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use rustc_hash::FxBuildHasher;
 use crate::history::Value;
 
 /// A persistent multiset.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Elements {
     /// The sum of the element hashes. It is the first field so that it is compared first.
     hash: u64,
@@ -23,7 +22,7 @@ pub(crate) struct Elements {
 }
 
 /// A persistent FIFO queue.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Line {
     /// A polynomial hash: the element hashes as digits in base [`BASE`].
     hash: u64,
@@ -32,7 +31,7 @@ pub(crate) struct Line {
 }
 
 /// A persistent map from names to values.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Table {
     /// The sum of the entry hashes. It is the first field so that it is compared first.
     hash: u64,
@@ -222,23 +221,5 @@ impl FromIterator<Value> for Line {
         let mut line = Line::default();
         values.into_iter().for_each(|value| line.push(value));
         line
-    }
-}
-
-impl fmt::Debug for Elements {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_list().entries(self.iter()).finish()
-    }
-}
-
-impl fmt::Debug for Line {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_list().entries(self.iter()).finish()
-    }
-}
-
-impl fmt::Debug for Table {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_map().entries(self.iter()).finish()
     }
 }

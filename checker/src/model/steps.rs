@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{CheckError, Domain, Effect, Function, Observed, registers};
-use crate::history::{Flaw, History, Outcome, Value};
+use crate::history::{History, Outcome, Value};
 use crate::verdict::{CheckOptions, ModelName, TransactionOptions, Unwritten};
 
 /// A history as one of `list-append` or `rw-register`, with that model and its options. Operations keep their ids.
@@ -29,8 +29,9 @@ pub(crate) fn as_transactions<'h>(
     settings.registers.unwritten = Some(Unwritten::Garbage);
     let mut rewritten = history.clone();
     for (operation, record) in history.operations().zip(&mut rewritten.records) {
-        let malformed = |flaw| history.malformed(operation.id(), flaw);
-        let call = domain.call(operation, true).map_err(malformed)?;
+        let call = domain
+            .call(operation, true)
+            .map_err(|flaw| operation.malformed(flaw))?;
         let mut effect = call
             .as_ref()
             .map(|call| Effect::of(domain.name, call))
@@ -40,7 +41,7 @@ pub(crate) fn as_transactions<'h>(
                 "reads cannot be traced to this {}; this consistency model needs get, set and cas of unique values",
                 operation.f()
             );
-            return Err(malformed(Flaw::Field(problem)).into());
+            return Err(operation.refuse(problem).into());
         }
         match call.map(|call| call.result) {
             Some(Observed::Mismatch(_)) => record.outcome = Outcome::Ok,

@@ -1,6 +1,6 @@
 //! The key-value model of the course MIT 6.5840, as its `models1/kv.go` defines it.
 
-use super::{General, Guarded, Invocation, Model, Observed};
+use super::{General, Invocation, Model, Observed};
 use crate::history::Value;
 
 /// A key with a value and a version, which starts at 0. `put-if-version` takes `[version, value]`. If the version
@@ -19,15 +19,16 @@ impl Versioned {
     pub(crate) fn domain(init: &Value) -> General<Versioned> {
         let init = or_empty(init);
         General {
-            name: "versioned-kv",
-            model: Guarded::new(Versioned(init.clone())),
-            functions: &["get", "put-if-version"],
             flaw: |it| {
                 let is_pair = matches!(it.input.as_list(), Some([Value::Int(_), _]));
                 (it.f != "get" && !is_pair).then_some("a pair [version, value]")
             },
-            init,
-            collection: None,
+            ..General::new(
+                "versioned-kv",
+                Versioned(init.clone()),
+                &["get", "put-if-version"],
+                init,
+            )
         }
     }
 }

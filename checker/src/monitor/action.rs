@@ -1,6 +1,6 @@
 //! Register operations on interned values, for the online checker.
 
-use crate::history::{Flaw, History, HistoryError, OpId, Outcome, Pool, Record, Word};
+use crate::history::{History, HistoryError, OpId, Outcome, Pool, Record, Word};
 use crate::model::{FUNCTIONS, Function, RegisterRules, appended, gone_at, is_at, is_mismatch};
 
 /// The state of a register: its value and, if known, its revision.
@@ -161,48 +161,37 @@ fn cas(history: &mut History, op: OpId, record: &Record, reported_rev: Option<i6
         .unwrap_or((Word::NIL, record.input));
     let (from, to) = (history.pool.settled(from), history.pool.settled(to));
     let current = current.map(|current| history.pool.settled(current));
-    if let Some(asked) = asked {
-        let from = (from != Word::NIL).then_some(from);
-        return Some(if failed {
-            Action::DiffersRevision { from, asked, current }
-        } else {
-            let to = State {
-                value: to,
-                rev: reported_rev,
-            };
-            Action::Exchanges {
-                from,
-                asked: Some(asked),
-                to,
-            }
-        });
-    }
-    Some(match (failed, current) {
-        (true, Some(current)) if current == from => Action::Impossible,
-        (true, Some(current)) => Action::Reads(current),
-        (true, None) => Action::Differs(from),
-        (false, _) => Action::Exchanges {
-            from: Some(from),
-            asked: None,
-            to: State {
-                value: to,
-                rev: reported_rev,
-            },
+    let to = State {
+        value: to,
+        rev: reported_rev,
+    };
+    let expected = (asked.is_none() || from != Word::NIL).then_some(from);
+    Some(match (asked, current) {
+        _ if !failed => Action::Exchanges {
+            from: expected,
+            asked,
+            to,
         },
+        (Some(asked), _) => Action::DiffersRevision {
+            from: expected,
+            asked,
+            current,
+        },
+        (None, Some(current)) if current == from => Action::Impossible,
+        (None, Some(current)) => Action::Reads(current),
+        (None, None) => Action::Differs(from),
     })
 }
 
 /// Rejects an invocation that the model does not support.
 pub(super) fn validate(history: &History, op: OpId, model: &str) -> Result<(), HistoryError> {
     let operation = history.operation(op);
-    let flaw = match Function::named(operation.f()) {
-        None => Flaw::unknown_function(operation.f(), model, FUNCTIONS),
-        Some(Function::Cas)
-            if operation.asked_rev().is_none() && history.pool.pair(operation.record().input).is_none() =>
-        {
-            Flaw::wrong_value(operation.f(), "a pair [expected, new]", operation.input())
+    let is_pair = history.pool.pair(operation.record().input).is_some();
+    match Function::named(operation.f()) {
+        None => Err(operation.unknown_function(model, FUNCTIONS)),
+        Some(Function::Cas) if operation.asked_rev().is_none() && !is_pair => {
+            Err(operation.wrong_value("a pair [expected, new]", operation.input()))
         }
-        Some(_) => return Ok(()),
-    };
-    Err(history.malformed(op, flaw))
+        Some(_) => Ok(()),
+    }
 }

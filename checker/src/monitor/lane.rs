@@ -95,6 +95,13 @@ pub(super) struct Anchor {
     known: Known,
 }
 
+impl Anchor {
+    fn certain(state: State, at: Option<Nanos>) -> Anchor {
+        let known = Known::Certainly;
+        Anchor { state, at, known }
+    }
+}
+
 /// What is known of the state at an anchor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Known {
@@ -135,11 +142,7 @@ impl Lane {
             key,
             frontier: Frontier::new(state),
             followed: Followed::ByFrontier,
-            anchor: Anchor {
-                state,
-                at: None,
-                known: Known::Certainly,
-            },
+            anchor: Anchor::certain(state, None),
             log: Vec::new(),
             carried: 0,
             taken: 0,
@@ -450,11 +453,7 @@ impl Lane {
         }
         let at = Some(builder.history.margins[op.0 as usize].completed_at);
         self.next_anchor = Some(Box::new(NextAnchor {
-            anchor: Anchor {
-                state,
-                at,
-                known: Known::Certainly,
-            },
+            anchor: Anchor::certain(state, at),
             passed: self.taken,
             carried: self.frontier.carried().collect(),
         }));
@@ -586,11 +585,7 @@ impl Lane {
         };
         let at = Some(builder.history.margins[op.0 as usize].completed_at);
         self.move_to(NextAnchor {
-            anchor: Anchor {
-                state,
-                at,
-                known: Known::Certainly,
-            },
+            anchor: Anchor::certain(state, at),
             passed,
             carried: Vec::new(),
         });

@@ -15,7 +15,7 @@ use crate::model::{CheckError, model_of};
 use crate::read::{
     Clock, JsonLines, ReadOptions, Shape, Sink, Source, event_of, malformed, nothing, unreadable,
 };
-use crate::verdict::{Analysis, CheckOptions, Limit, ModelName, Verdict};
+use crate::verdict::{Analysis, CheckOptions, Limit, Verdict};
 use online::Online;
 use whole::{Unwatched, Whole};
 
@@ -135,7 +135,7 @@ impl Monitor {
             None
         };
         let held = match model {
-            Some(model @ (ModelName::Register | ModelName::CasRegister | ModelName::Kv)) => {
+            Some(model) if model.is_register() => {
                 Held::Online(Box::new(Online::new(builder, options, model)))
             }
             _ => Held::Whole(Box::new(Whole::new(builder, options, model))),
@@ -247,8 +247,8 @@ impl Monitor {
     pub fn fine_until(&self) -> Option<Nanos> {
         match &self.held {
             _ if self.status != Status::Fine => None,
-            Held::Online(online) => online.fine_until(),
-            Held::Whole(whole) => whole.fine_until(),
+            Held::Online(online) => online.fine_until,
+            Held::Whole(whole) => whole.fine_until,
         }
     }
 

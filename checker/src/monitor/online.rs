@@ -13,7 +13,7 @@ use crate::read::Sink;
 use crate::search::{Budget, Lead, is_illegal};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    Analysis, Anomaly, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
+    Analysis, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
 };
 
 /// The lanes of all keys, and the events that they still need.
@@ -45,7 +45,7 @@ pub(super) struct Online {
     /// The index of the next event at the time of the last look. A look is skipped if no event has arrived since.
     looked_at: Option<u64>,
     /// The latest timestamp whose events had all arrived when a look found every key valid.
-    fine_until: Option<Nanos>,
+    pub(super) fine_until: Option<Nanos>,
     budget: Budget,
 }
 
@@ -106,8 +106,7 @@ impl Online {
 
     /// The key of the violation, if there is one.
     pub(super) fn violated(&self) -> Option<Option<Value>> {
-        let key = self.lanes[self.violated? as usize].key;
-        Some(key.present().map(|key| self.builder.history.pool.value(key)))
+        Some(self.key_of(self.violated? as usize))
     }
 
     /// The detected violation, without a counterexample.
@@ -192,11 +191,6 @@ impl Online {
         }
     }
 
-    /// The time up to which looks found the history valid. It does not advance while any key is undecided.
-    pub(super) fn fine_until(&self) -> Option<Nanos> {
-        self.fine_until
-    }
-
     /// A flag for each retained operation that a lane still needs, and the number of those.
     fn needed(&self) -> (Vec<bool>, usize) {
         let (mut keep, mut count) = (vec![false; self.held.len()], 0);
@@ -213,10 +207,8 @@ impl Online {
         let (mut keep, mut count) = self.needed();
         if count > self.window / 2 {
             // Shrink the largest lanes first, and stop as soon as enough is freed.
-            let mut order: Vec<usize> = (0..self.lanes.len()).collect();
-            order.cold_sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
             let mut surplus = count - self.window / 2;
-            for at in order {
+            for at in self.longest_first() {
                 if surplus == 0 {
                     break;
                 }
@@ -261,12 +253,17 @@ impl Online {
             .min(self.window.max(held + self.window / 8));
     }
 
+    /// The lanes, by the length of their logs.
+    fn longest_first(&self) -> Vec<usize> {
+        let mut order: Vec<usize> = (0..self.lanes.len()).collect();
+        order.cold_sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
+        order
+    }
+
     /// Gives up keys, largest first, until `surplus` operations are freed. A lane grows when an operation
     /// stays open for long, because all later events wait behind it.
     fn lose(&mut self, mut surplus: usize) {
-        let mut order: Vec<usize> = (0..self.lanes.len()).collect();
-        order.cold_sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
-        for at in order {
+        for at in self.longest_first() {
             if surplus == 0 {
                 break;
             }
@@ -407,20 +404,13 @@ impl Online {
                 operation.process(),
                 operation.invoked_at()
             ),
-            anomaly: Anomaly::NoOrder,
             key: self.key_of(at),
             init: self.domain.rules.init.clone(),
-            operations: Vec::new(),
             prefix: Prefix {
                 last_index: operation.completed_index().unwrap_or(operation.invoked_index()),
                 last_time,
             },
-            weakened: 0,
-            dropped: 0,
-            minimal: false,
-            faults: Vec::new(),
-            cycle: Vec::new(),
-            stuck: Vec::new(),
+            ..Counterexample::default()
         }
     }
 

@@ -10,6 +10,7 @@ use crate::check::check;
 use crate::generate::{Bug, Mix, Simulation, Values, seeds};
 use crate::history::{EventKind, History, Nanos, ProcessId, Value};
 use crate::properties::{cases, each_is_common, first_seed};
+use crate::verdict::ModelName;
 use crate::verdict::{Explain, Limit, Verdict};
 
 fn word(verdict: &Verdict) -> &'static str {

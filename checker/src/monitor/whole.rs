@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::or_noticed;
-use crate::check::{check, completed};
+use crate::check::check;
 use crate::history::{Builder, Event, HistoryError, Nanos, Operation, Pool, RawEvent, Value};
 use crate::model::{CheckError, choose_init, model_of};
 use crate::read::Sink;
@@ -40,7 +40,7 @@ pub(super) struct Whole {
     /// Memory limit for the history, in bytes. Events beyond it are dropped.
     room: u64,
     /// The latest timestamp whose events had all arrived when a look ran to completion and found no violation.
-    fine_until: Option<Nanos>,
+    pub(super) fine_until: Option<Nanos>,
     /// The analysis of the violation that a look found, if any.
     found: Option<Analysis>,
 }
@@ -133,11 +133,6 @@ impl Whole {
         })
     }
 
-    /// The time up to which looks found the history valid.
-    pub(super) fn fine_until(&self) -> Option<Nanos> {
-        self.fine_until
-    }
-
     /// Whether the history exceeds its memory limit, so that further events are dropped.
     fn is_full(&self) -> bool {
         self.builder.bytes() > self.room
@@ -211,10 +206,7 @@ impl Whole {
     ) -> Result<Analysis, CheckError> {
         let history = self.builder.finish()?;
         let model = model_of(&history, options)?;
-        let stand = Stand {
-            of: completed(&history),
-            ..Stand::default()
-        };
+        let stand = Stand::at_start(&history);
         Ok(Analysis {
             question: match model.is_transactional() || model.is_broker() {
                 true => Asked::Transactions,

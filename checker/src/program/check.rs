@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use super::model::{Cache, Interruption, ProgramDomain, locked};
 use super::{Offer, Program, ProgramError};
-use crate::check::{check_domain, completed};
-use crate::history::{Flaw, History, available};
+use crate::check::check_domain;
+use crate::history::{History, available};
 use crate::model::CheckError;
 use crate::proof::{Proof, verify_domain, verify_invariants};
 use crate::verdict::{Analysis, CheckOptions, Explain, Limit, ModelName, Stand, Verdict, Witness};
@@ -65,8 +65,7 @@ impl Program {
         let Some(other) = history.operations().find(|op| !known.iter().any(|f| f == op.f())) else {
             return Ok(());
         };
-        let flaw = Flaw::unknown_function(other.f(), ModelName::Program, known.join(", "));
-        Err(CheckError::from(history.malformed(other.id(), flaw)).into())
+        Err(CheckError::from(other.unknown_function(ModelName::Program, &known.join(", "))).into())
     }
 
     fn linearize(&mut self, history: &History, options: &CheckOptions) -> Result<Analysis, ProgramError> {
@@ -85,10 +84,7 @@ impl Program {
             Ok::<_, ProgramError>(analysis.transpose()?)
         };
         let Some(mut analysis) = search(Explain::Nothing, options.time_limit)? else {
-            let stand = Stand {
-                of: completed(history),
-                ..Stand::default()
-            };
+            let stand = Stand::at_start(history);
             let verdict = Verdict::Unknown(Limit::Memory { allowed, stand });
             return Ok(Analysis::of_invariants(history, ModelName::Program, verdict));
         };

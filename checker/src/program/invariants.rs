@@ -1,5 +1,6 @@
 //! Checks a program's invariants over the whole history.
 
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::process::Request;
@@ -52,11 +53,8 @@ fn recorded(operation: Operation<'_>) -> String {
 }
 
 fn request(history: &History) -> Request {
-    let operations: Vec<String> = history.operations().map(recorded).collect();
-    Request(format!(
-        r#""f":"invariants","operations":[{}]"#,
-        operations.join(",")
-    ))
+    let operations = history.operations().map(recorded).format(",");
+    Request(format!(r#""f":"invariants","operations":[{operations}]"#))
 }
 
 fn parse(request: &Request, violation: &Value, history: &History) -> Result<Violation, ProgramError> {
@@ -104,8 +102,7 @@ impl Program {
             operations: involved,
         } = parse(&request, first, history)?;
         let mut keys = involved.iter().map(|&op| history.operation(op).key());
-        let key = keys.next().flatten();
-        let key = key.filter(|key| keys.all(|other| other.as_ref() == Some(key)));
+        let key = keys.all_equal_value().ok().flatten();
         let sentence = counted(message, violations.len());
         Ok(Some(reported(
             history,

@@ -9,7 +9,8 @@ use rustc_hash::FxHashMap;
 
 use super::process::Request;
 use super::{Offer, Program, ProgramError};
-use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
+use crate::history::HistoryError;
+use crate::history::{Flaw, History, Moments, Operation, Outcome, Value};
 use crate::model::{Domain, General, Guarded, Invocation, Model, ModelFailure, Observed};
 use crate::search::{Compile, DynMachine, Problem, compile_general};
 use crate::sort::ColdSort;
@@ -86,24 +87,13 @@ fn operation_json(operation: &Invocation) -> String {
         serde_json::Value::from(&*operation.f),
         operation.input.json_text(),
     );
-    match &operation.result {
-        Observed::Ok(result, _) => {
-            format!(
-                r#"{{"type":"ok","f":{f},"value":{value},"result":{}}}"#,
-                result.json_text()
-            )
-        }
-        Observed::Mismatch(current) => {
-            let result = current
-                .as_ref()
-                .map(|current| format!(r#","result":{}"#, current.json_text()));
-            format!(
-                r#"{{"type":"fail","f":{f},"value":{value}{}}}"#,
-                result.unwrap_or_default()
-            )
-        }
-        Observed::Unknown => format!(r#"{{"type":"info","f":{f},"value":{value}}}"#),
-    }
+    let (kind, result) = match &operation.result {
+        Observed::Ok(result, _) => ("ok", Some(result)),
+        Observed::Mismatch(current) => ("fail", current.as_ref()),
+        Observed::Unknown => ("info", None),
+    };
+    let result = result.map_or_else(String::new, |it| format!(r#","result":{}"#, it.json_text()));
+    format!(r#"{{"type":"{kind}","f":{f},"value":{value}{result}}}"#)
 }
 
 fn observes(reads: &[String], operation: &Invocation) -> bool {
@@ -347,18 +337,17 @@ impl<'c, 'p> ProgramDomain<'c, 'p> {
         let known = locked(cache);
         let reads = (!known.has_branched).then(|| known.program.greeting.reads.clone());
         let checks_mismatches = known.program.offers(Offer::Mismatch);
-        ProgramDomain(General {
-            name: ModelName::Program.as_str(),
-            model: Guarded::new(Remote {
-                cache,
-                reads,
-                checks_mismatches,
-            }),
-            functions: &[],
-            flaw: |_| None,
-            init: known.init.clone(),
-            collection: None,
-        })
+        let model = Remote {
+            cache,
+            reads,
+            checks_mismatches,
+        };
+        ProgramDomain(General::new(
+            ModelName::Program.as_str(),
+            model,
+            &[],
+            known.init.clone(),
+        ))
     }
 }
 
@@ -390,7 +379,7 @@ impl<'c, 'p> Domain for ProgramDomain<'c, 'p> {
         }))
     }
 
-    fn validate(&self, _history: &History) -> Result<(), (OpId, Flaw)> {
+    fn validate(&self, _history: &History) -> Result<(), HistoryError> {
         Ok(())
     }
 

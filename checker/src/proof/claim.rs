@@ -78,24 +78,19 @@ impl Claim {
             Some(Asked::Linearizable | Asked::Sequential | Asked::Transactions) => true,
             None => asked.is_none(),
         };
-        let witness = || {
-            let claimed = field("witness");
-            claimed.ok_or(ClaimError::NoResults(
-                "\"valid\" is true, but there is no \"witness\"",
-            ))
-        };
-        let counterexample = || {
-            let claimed = field("counterexample");
-            claimed.ok_or(ClaimError::NoResults(
-                "\"valid\" is false, but there is no \"counterexample\"",
-            ))
-        };
+        let required = |name, problem| field(name).ok_or(ClaimError::NoResults(problem));
         let verdict = match &valid {
             _ if !has_proofs => ClaimedVerdict::Other(asked.unwrap_or_default()),
             Json::String(unknown) if unknown == "unknown" => ClaimedVerdict::Unknown,
             _ if field("anomalies").is_some() => ClaimedVerdict::Anomalies(results.clone()),
-            Json::Bool(true) => ClaimedVerdict::Legal(witness()?),
-            Json::Bool(false) => ClaimedVerdict::Illegal(counterexample()?),
+            Json::Bool(true) => ClaimedVerdict::Legal(required(
+                "witness",
+                "\"valid\" is true, but there is no \"witness\"",
+            )?),
+            Json::Bool(false) => ClaimedVerdict::Illegal(required(
+                "counterexample",
+                "\"valid\" is false, but there is no \"counterexample\"",
+            )?),
             _ => {
                 return Err(ClaimError::NoResults(
                     "\"valid\" is neither true, false nor \"unknown\"",
@@ -125,11 +120,7 @@ impl Claim {
             .and_then(Json::as_array)
             .map(Vec::as_slice);
         let names = names
-            .or(history
-                .header()
-                .other
-                .get("consistency")
-                .map(std::slice::from_ref))
+            .or(history.declared("consistency").map(std::slice::from_ref))
             .unwrap_or_default();
         let rules: Option<Vec<Visibility>> = names
             .iter()
@@ -145,7 +136,7 @@ impl Claim {
     /// The promise that was checked, if the results are about eventual consistency.
     pub(super) fn eventual(&self, history: &History) -> Option<Eventual> {
         let named = self.consistency_models.as_ref().map(|names| &names[0]);
-        let name = named.or(history.header().other.get("consistency"))?.as_str()?;
+        let name = named.or(history.declared("consistency"))?.as_str()?;
         Eventual::named(name)?
             .ok()
             .filter(|_| self.question == Some(Asked::Transactions))

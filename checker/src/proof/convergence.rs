@@ -3,9 +3,10 @@
 use serde_json::{Value as Json, json};
 
 use super::claim::{Claim, ClaimedVerdict};
-use super::counterexample::{check_field, compare};
+use super::counterexample::check_field;
+use super::counterexample::named_operation;
 use super::outcome::{Fault, Proof, UNKNOWN};
-use crate::history::{History, OpId};
+use crate::history::History;
 use crate::model::eventual::{Eventual, Replicated};
 use crate::verdict::Asked;
 
@@ -20,12 +21,8 @@ pub(super) fn verify(
         ClaimedVerdict::Legal(witness) => {
             for (at, key) in state.keys.values().enumerate() {
                 if let Some(breach) = state.breach(key, &Vec::from_iter(key), promise) {
-                    return Err(Fault::at(
-                        history,
-                        breach.read.op.id(),
-                        "valid",
-                        format!("a read violates {promise}"),
-                    ));
+                    let problem = format!("a read violates {promise}");
+                    return Err(Fault::at(history, breach.read.op.id(), "valid", problem));
                 }
                 let place = format!("witness.orders[{at}]");
                 let last = state.agreement(key).map_err(|why| Fault::new(&place, why))?;
@@ -43,13 +40,7 @@ pub(super) fn verify(
         ClaimedVerdict::Illegal(found) => {
             let (mut ids, mut key) = (Vec::new(), None);
             for (at, entry) in found["operations"].as_array().into_iter().flatten().enumerate() {
-                let fault = |field: &str, problem: String| {
-                    Fault::new(format!("counterexample.operations[{at}].{field}"), problem)
-                };
-                let id = entry["id"].as_u64().filter(|&id| id < history.len() as u64);
-                let id = id.ok_or_else(|| fault("id", "the history has no such operation".to_owned()))?;
-                let operation = history.operation(OpId(id as u32));
-                compare(entry, operation, fault)?;
+                let operation = named_operation(entry, &format!("counterexample.operations[{at}]"), history)?;
                 check_field(found, "key", &operation.key().unwrap_or_default().to_json())?;
                 key = state.keys.get(&operation.key());
                 ids.push(operation.id());
@@ -72,9 +63,5 @@ pub(super) fn verify(
         }
         _ => return Ok(Proof::Undecided(UNKNOWN.to_owned())),
     };
-    Ok(Proof::Holds {
-        question: Asked::Transactions,
-        shown,
-        notes: Vec::new(),
-    })
+    Ok(Proof::holds(Asked::Transactions, shown))
 }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use itertools::Itertools;
 use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
+use serde_json::json;
 
 use super::claim::{numbers, same};
 use super::cycle;
@@ -50,29 +52,14 @@ pub(super) fn verify<D: Domain>(
     subhistories: &Subhistories,
     describe: Describe<'_>,
 ) -> Proof {
-    let proof = examine(found, history, domain, subhistories, describe).unwrap_or_else(Proof::from);
-    match (
-        proof,
-        check_keys(illegal_keys, found, history, domain, subhistories),
-    ) {
-        (Proof::Wrong(fault), _) | (_, Err(fault)) => fault.into(),
-        (
-            Proof::Holds {
-                question,
-                shown,
-                mut notes,
-            },
-            Ok(note),
-        ) => {
-            notes.extend(note);
-            Proof::Holds {
-                question,
-                shown,
-                notes,
-            }
-        }
-        (undecided @ Proof::Undecided(_), Ok(_)) => undecided,
+    let mut proof = examine(found, history, domain, subhistories, describe).unwrap_or_else(Proof::from);
+    let keys = check_keys(illegal_keys, found, history, domain, subhistories);
+    match (&mut proof, keys) {
+        (Proof::Wrong(_), _) | (Proof::Undecided(_), Ok(_)) => {}
+        (_, Err(fault)) => return fault.into(),
+        (Proof::Holds { notes, .. }, Ok(note)) => notes.extend(note),
     }
+    proof
 }
 
 /// Whether the counterexample lists no operations and does not claim to be minimal.
@@ -94,10 +81,7 @@ fn examine<D: Domain>(
     let needed = &listed.needed;
     let moments = subhistories.moments(history, subhistory(&listed, history, subhistories)?);
     let last = check_ending(found, history, needed)?;
-    let end = moments
-        .iter()
-        .position(|moment| moment == (last, true))
-        .expect("what is in a core completes");
+    let end = moments.completion(last).expect("what is in a core completes");
     let prefix = &moments.packed()[..=end];
     let complete: FxHashSet<OpId> = needed.iter().copied().collect();
     let known = Moments::some(history, prefix, &complete);
@@ -202,20 +186,15 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
     let (mut listed, mut seen) = (Listed::default(), FxHashSet::default());
     for (number, entry) in entries.iter().enumerate() {
         let place = |field: &str| format!("counterexample.operations[{number}].{field}");
-        let id = entry["id"].as_u64().and_then(|id| u32::try_from(id).ok());
-        let id = id.filter(|&id| (id as usize) < history.len());
-        let op = OpId(id.ok_or_else(|| Fault::new(place("id"), "the history has no such operation"))?);
+        let op = named_operation(entry, &format!("counterexample.operations[{number}]"), history)?.id();
         if !seen.insert(op) {
             return Err(Fault::at(history, op, place("id"), "it is listed twice"));
         }
-        compare(entry, history.operation(op), |field, problem| {
-            Fault::at(history, op, place(field), problem)
-        })?;
         let call = domain.call(history.operation(op), true).ok().flatten();
         let counts = call.is_some_and(|call| call.result != Observed::Unknown);
         match entry["weakened"].as_bool() {
             Some(false) if counts => listed.needed.push(op),
-            Some(false) if history.operation(op).record().completed == NEVER => listed.weakened.push(op),
+            Some(false) if history.operation(op).end() == NEVER => listed.weakened.push(op),
             Some(false) => {
                 let problem =
                     "the operation had no effect and observed nothing, so it cannot be part of a violation";
@@ -252,7 +231,7 @@ pub(super) fn check_ending(found: &Json, history: &History, needed: &[OpId]) -> 
     let last = needed
         .iter()
         .map(|&op| history.operation(op))
-        .max_by_key(|operation| Some(operation.record().completed).filter(|&at| at != NEVER))
+        .max_by_key(|operation| Some(operation.end()).filter(|&at| at != NEVER))
         .expect("something is needed");
     for (field, truth) in [
         ("last_index", last.completed_index().unwrap_or(0)),
@@ -298,12 +277,15 @@ pub(super) fn check_minimal(
     Ok((open > 0).then(|| format!("minimality could not be verified for {open} of the operations")))
 }
 
-/// Compares an operation in the results with the history.
-pub(super) fn compare(
+/// The operation that the entry at `place` in the results names, if the entry agrees with the history about it.
+pub(super) fn named_operation<'h>(
     entry: &Json,
-    operation: Operation<'_>,
-    fault: impl Fn(&str, String) -> Fault,
-) -> Result<(), Fault> {
+    place: &str,
+    history: &'h History,
+) -> Result<Operation<'h>, Fault> {
+    let id = entry["id"].as_u64().filter(|&id| id < history.len() as u64);
+    let id = id.ok_or_else(|| Fault::new(format!("{place}.id"), "the history has no such operation"))?;
+    let operation = history.operation(OpId(id as u32));
     let fields: [(&str, Json); 9] = [
         ("index", operation.invoked_index().into()),
         ("process", operation.process().0.into()),
@@ -312,22 +294,22 @@ pub(super) fn compare(
         ("output", operation.output().to_json()),
         ("invoked_at", operation.invoked_at().0.into()),
         ("completed_at", operation.completed_at().map(|at| at.0).into()),
-        (
-            "outcome",
-            serde_json::to_value(operation.outcome()).unwrap_or_default(),
-        ),
+        ("outcome", json!(operation.outcome())),
         ("node", operation.node().into()),
     ];
     for (field, truth) in fields {
-        let claimed = entry.get(field).unwrap_or(&Json::Null);
+        let claimed = &entry[field];
         if !same(claimed, &truth) {
-            return Err(fault(
-                field,
-                format!("is {claimed}, but the history says {truth}"),
+            let problem = format!("is {claimed}, but the history says {truth}");
+            return Err(Fault::at(
+                history,
+                operation.id(),
+                format!("{place}.{field}"),
+                problem,
             ));
         }
     }
-    Ok(())
+    Ok(operation)
 }
 
 /// Checks that a field of the counterexample equals `truth`.
@@ -362,16 +344,12 @@ fn check_telling<D: Domain>(
     // A field that only the results have also counts as a difference.
     let objects = [&truth, found].into_iter().filter_map(Json::as_object);
     let names: BTreeSet<&String> = objects.flat_map(|object| object.keys()).collect();
-    let others: Vec<&str> = names
-        .into_iter()
-        .filter(|&name| !same(&found[name], &truth[name]))
-        .map(String::as_str)
-        .collect();
+    let others = names
+        .iter()
+        .filter(|&&name| !same(&found[name], &truth[name]))
+        .join(", ");
+    let sentence = rebuilt.sentence;
     Ok((!others.is_empty()).then(|| {
-        format!(
-            "the results word this differently ({}), which does not affect the proof; this version says: {}",
-            others.join(", "),
-            rebuilt.sentence
-        )
-    }))
+format!("the results word this differently ({others}), which does not affect the proof; this version says: {sentence}")
+}))
 }

@@ -121,8 +121,8 @@ impl Facts {
                 effect: call
                     .map(|call| Effect::of(domain.name(), &call))
                     .unwrap_or_default(),
-                invoked: operation.record().invoked,
-                over: known.then_some(operation.record().completed),
+                invoked: operation.start(),
+                over: known.then_some(operation.end()),
             }
         };
         facts.nodes.extend(core.iter().map(|&op| node(op, true)));

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use serde_json::Value as Json;
 
 use super::claim::{Claim, ClaimedVerdict};
-use super::counterexample::compare;
+use super::counterexample::named_operation;
 use super::outcome::{Fault, Proof};
-use crate::history::{History, OpId, Operation, Outcome, Value, by_name};
+use crate::history::{History, Operation, Outcome, Value, by_name};
 use crate::verdict::{Asked, ModelName};
 
 #[derive(Clone, Copy, PartialEq)]
@@ -41,7 +41,7 @@ impl Fact<'_> {
 
 /// Whether `first` had ended when `second` began.
 fn precedes(first: Operation<'_>, second: Operation<'_>) -> bool {
-    first.record().completed < second.record().invoked
+    first.end() < second.start()
 }
 
 /// The facts of an operation, in its own order.
@@ -67,7 +67,7 @@ fn facts_of(op: Operation<'_>) -> Vec<Fact<'_>> {
             (output.as_list().into_iter().flatten()).for_each(|value| add(Role::Got, &key, value, None));
         }
         ("send" | "poll" | "txn", _) => {
-            let asked = input.as_list().unwrap_or_default();
+            let asked = input.items();
             let steps = output
                 .as_list()
                 .filter(|it| it.len() == asked.len())
@@ -110,17 +110,17 @@ pub(super) fn verify(claim: &Claim, history: &History, model: ModelName) -> Resu
     };
     let mut operations = Vec::new();
     for (at, entry) in found["operations"].as_array().into_iter().flatten().enumerate() {
-        let fault =
-            |field: &str, problem| Fault::new(format!("counterexample.operations[{at}].{field}"), problem);
-        let id = entry["id"].as_u64().filter(|&id| id < history.len() as u64);
-        let id = OpId(id.ok_or_else(|| fault("id", "the history has no such operation".to_owned()))? as u32);
-        if operations.iter().any(|op: &Operation<'_>| op.id() == id) {
-            return Err(fault("id", "it is listed twice".to_owned()));
+        let place = format!("counterexample.operations[{at}]");
+        let operation = named_operation(entry, &place, history)?;
+        if operations
+            .iter()
+            .any(|op: &Operation<'_>| op.id() == operation.id())
+        {
+            return Err(Fault::new(place + ".id", "it is listed twice"));
         }
-        compare(entry, history.operation(id), fault)?;
-        operations.push(history.operation(id));
+        operations.push(operation);
     }
-    operations.sort_by_key(|op| op.record().invoked);
+    operations.sort_by_key(|op| op.start());
     let evidence = Evidence {
         model,
         all: history.operations().flat_map(facts_of).collect(),
@@ -129,11 +129,10 @@ pub(super) fn verify(claim: &Claim, history: &History, model: ModelName) -> Resu
     };
     let anomaly = found.get("anomaly").and_then(Json::as_str).unwrap_or_default();
     match evidence.shows(anomaly) {
-        true => Ok(Proof::Holds {
-            question: claim.question.unwrap_or(Asked::Transactions),
-            shown: format!("invalid: the listed operations show the anomaly {anomaly}"),
-            notes: Vec::new(),
-        }),
+        true => Ok(Proof::holds(
+            claim.question.unwrap_or(Asked::Transactions),
+            format!("invalid: the listed operations show the anomaly {anomaly}"),
+        )),
         false => Err(Fault::new(
             "counterexample.operations",
             format!("they do not show the anomaly {anomaly}"),

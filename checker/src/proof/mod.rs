@@ -204,9 +204,7 @@ impl Question<'_> {
             asked,
             history,
         } = self;
-        domain
-            .validate(history)
-            .map_err(|(op, flaw)| CheckError::from(history.malformed(op, flaw)))?;
+        domain.validate(history).map_err(CheckError::from)?;
         history
             .refuse_other_values(domain.name())
             .map_err(CheckError::from)?;

@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use derive_more::From;
+
 use crate::history::{History, OpId};
 use crate::verdict::Asked;
 
 /// The result of verifying a proof.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, From, PartialEq, Eq)]
 pub enum Proof {
     /// The proof is correct.
     Holds {
@@ -18,6 +20,7 @@ pub enum Proof {
         notes: Vec<String>,
     },
     /// The proof is wrong, for this reason.
+    #[from]
     Wrong(Fault),
     /// The proof could be neither confirmed nor refuted, for this reason.
     Undecided(String),
@@ -35,6 +38,15 @@ pub struct Fault {
 }
 
 impl Proof {
+    /// A proof that holds without notes.
+    pub(super) fn holds(question: Asked, shown: impl Into<String>) -> Proof {
+        Proof::Holds {
+            question,
+            shown: shown.into(),
+            notes: Vec::new(),
+        }
+    }
+
     /// The exit code: 0 if the proof holds, 1 if it is wrong, 2 if it is undecided.
     pub fn exit_code(&self) -> u8 {
         match self {
@@ -75,12 +87,6 @@ impl fmt::Display for Fault {
             Some(line) => write!(out, " (line {line} of the history)"),
             None => Ok(()),
         }
-    }
-}
-
-impl From<Fault> for Proof {
-    fn from(fault: Fault) -> Proof {
-        Proof::Wrong(fault)
     }
 }
 

@@ -9,6 +9,7 @@
 use std::rc::Rc;
 
 use hashbrown::HashSet;
+use itertools::Itertools;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
@@ -39,14 +40,12 @@ pub(super) fn verify_witness<D: Domain>(claimed: &Json, history: &History, domai
         Ok(order.len())
     });
     match replayed {
-        Ok(count) => Proof::Holds {
-            question: Asked::Sequential,
-            shown: format!(
-                "valid: sequentially consistent, by an order of {count} operations that respects process \
-                 order"
+        Ok(count) => Proof::holds(
+            Asked::Sequential,
+            format!(
+                "valid: sequentially consistent, by an order of {count} operations that respects process order"
             ),
-            notes: Vec::new(),
-        },
+        ),
         Err(fault) => fault.into(),
     }
 }
@@ -116,14 +115,10 @@ impl Programs {
         let needed: FxHashSet<OpId> = needed.iter().copied().collect();
         let touched = needed.iter().map(|&op| history.operation(op).key_word());
         // Operations on other keys cannot affect these.
-        let keys: FxHashMap<Word, usize> = touched
-            .collect::<FxHashSet<Word>>()
-            .into_iter()
-            .zip(0..)
-            .collect();
+        let keys: FxHashMap<Word, usize> = touched.unique().zip(0..).collect();
         let piece = |operation: Operation<'_>| {
             let must = needed.contains(&operation.id());
-            let complete = must && operation.record().completed != NEVER;
+            let complete = must && operation.end() != NEVER;
             let call = domain.call(operation, complete).ok().flatten()?;
             // An optional read-only operation is irrelevant.
             if call.result == Observed::Unknown && domain.rules().only_observes(&call) {
@@ -132,7 +127,7 @@ impl Programs {
             let piece = Piece {
                 key: *keys.get(&operation.key_word())?,
                 must: call.result != Observed::Unknown,
-                unanswered: operation.record().completed == NEVER,
+                unanswered: operation.end() == NEVER,
                 call,
             };
             Some((operation.process(), piece))

@@ -153,9 +153,7 @@ fn simulated<D: Compile>(domain: &D, words: &Vocabulary, seed: u64) -> History {
 
 /// Checks that every search agrees with brute force, per key and overall. Returns whether the history is valid.
 fn agree<D: Compile>(domain: &D, history: &History, init: &Value) -> Held<bool> {
-    domain
-        .validate(history)
-        .map_err(|(op, flaw)| format!("operation {}: {flaw}", op.0))?;
+    domain.validate(history).map_err(|error| error.to_string())?;
     let split = match domain.name() {
         "multi-register" => Subhistories::whole(history),
         _ => Subhistories::by_key(history),

@@ -4,6 +4,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools;
+
 /// The files that may hold a run's history, the most complete first.
 const HISTORIES: [&str; 6] = [
     "history.jsonl",
@@ -57,9 +59,6 @@ fn run_in(folder: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(Some(latest));
     }
     let entries = fs::read_dir(folder)?.flatten();
-    let mut folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    Ok(match (folders.next(), folders.next()) {
-        (Some(only), None) => Some(only.path()),
-        _ => None,
-    })
+    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    Ok(folders.exactly_one().ok().map(|only| only.path()))
 }

@@ -73,7 +73,7 @@ fn set_is_refuted<D: Domain>(domain: &D, moments: &Moments<'_>) -> bool {
     let mut numbering = Numbering::new(moments.history(), moments.operations());
     let mut numbers =
         |values: &[Value]| -> FxHashSet<u32> { values.iter().map(|one| numbering.value(one)).collect() };
-    let initial = numbers(domain.init_value().as_list().unwrap_or_default());
+    let initial = numbers(domain.init_value().items());
     let reads = reads(moments).into_iter();
     let reads: Vec<_> = reads
         .map(|read| (read, numbers(&returned(read.operation))))
@@ -170,7 +170,7 @@ fn results(one: &Timed<'_>) -> Vec<Value> {
 fn dequeues_are_refuted<D: Domain>(domain: &D, moments: &Moments<'_>) -> bool {
     // By value, the invocation and the completion of each enqueue.
     let mut enqueues: FxHashMap<Value, Vec<(u32, u32)>> = FxHashMap::default();
-    for element in domain.init_value().as_list().unwrap_or_default() {
+    for element in domain.init_value().items() {
         enqueues.entry(element.clone()).or_default().push((0, 0));
     }
     for enqueue in inserts(moments) {
@@ -229,7 +229,7 @@ pub(crate) fn lost_elements<D: Domain>(domain: &D, moments: &Moments<'_>) -> Opt
         }
     }
     let mut requested: Vec<Option<u32>> = Vec::new();
-    for element in domain.init_value().as_list().unwrap_or_default() {
+    for element in domain.init_value().items() {
         *slot(&mut requested, numbering.value(element)) = Some(0);
     }
     let mut kept = Vec::new();

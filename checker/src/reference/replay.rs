@@ -173,11 +173,11 @@ fn trace<D: Domain>(
             left.take(op);
         }
         if let Some(latest) = latest
-            && operation.record().completed < latest.record().invoked
+            && operation.end() < latest.start()
         {
             return Err(ReplayError::OutOfTime(latest.id(), op));
         }
-        if latest.is_none_or(|latest| latest.record().invoked < operation.record().invoked) {
+        if latest.is_none_or(|latest| latest.start() < operation.start()) {
             latest = Some(operation);
         }
         let must = |before| {
@@ -212,7 +212,7 @@ pub(crate) fn replay_processes<D: Domain>(
 ) -> Result<(), ReplayError> {
     let call = |op: OpId| {
         let operation = history.operation(op);
-        let complete = operation.record().completed != NEVER;
+        let complete = operation.end() != NEVER;
         domain.call(operation, complete).ok().flatten()
     };
     let mut last: FxHashMap<ProcessId, OpId> = FxHashMap::default();
@@ -226,7 +226,7 @@ pub(crate) fn replay_processes<D: Domain>(
         }
         // IDs increase in process order; `last` is the highest that this process has had so far.
         let last = last.entry(operation.process()).or_insert(op);
-        if *last > op && operation.record().completed != NEVER {
+        if *last > op && operation.end() != NEVER {
             return Err(ReplayError::OutOfTime(*last, op));
         }
         *last = op.max(*last);

@@ -109,16 +109,13 @@ impl Found {
             }),
             ..Found::default()
         };
-        let worst = results
-            .anomalies
-            .into_iter()
-            .find(|kind| kind.forbidden)
-            .and_then(|kind| Some((kind.kind, kind.cases.into_iter().next()?)));
+        let worst = results.anomalies.into_iter().find(|kind| kind.forbidden);
+        let worst = worst.and_then(|kind| Some((kind.kind, kind.cases.into_iter().next()?)));
         if let Some(counterexample) = results.counterexample {
             found.take(counterexample);
         } else if let Some((kind, case)) = worst {
             found.anomaly = Some(kind);
-            found.key = case.key.map(Value::from);
+            found.key = case.key;
             found.core = case.transactions;
             found.cycle = case.cycle;
         }
@@ -135,7 +132,7 @@ impl Found {
     fn take(&mut self, counterexample: Counterexample) {
         self.sentence = Some(counterexample.sentence);
         self.anomaly = counterexample.anomaly;
-        self.key = counterexample.key.map(Value::from);
+        self.key = counterexample.key;
         self.core = counterexample.operations;
         self.cycle = counterexample.cycle;
         self.last_index = counterexample.prefix.map(|prefix| prefix.last_index);
@@ -186,7 +183,7 @@ struct Told {
 struct Counterexample {
     sentence: String,
     anomaly: Option<String>,
-    key: Option<serde_json::Value>,
+    key: Option<Value>,
     #[serde(default)]
     operations: Vec<Core>,
     prefix: Option<Prefix>,
@@ -225,7 +222,7 @@ struct Kind {
 
 #[derive(Deserialize)]
 struct Case {
-    key: Option<serde_json::Value>,
+    key: Option<Value>,
     #[serde(default)]
     cycle: Vec<Edge>,
     #[serde(default)]

@@ -4,6 +4,7 @@ use std::fmt::{self, Display, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use itertools::Itertools;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -140,25 +141,17 @@ fn verdict(page: &mut String, history: &History, found: &Found) {
         Some(valid) => (word(valid), word(valid)),
         None => ("none", "not checked"),
     };
-    let anomaly = found.anomaly.as_deref().map(|anomaly| format!(": {anomaly}"));
+    let anomaly = found
+        .anomaly
+        .as_ref()
+        .map_or_else(String::new, |it| format!(": {it}"));
+    let size = format!("{} operations", history.len());
+    let facts = [history.file(), Some(&size), found.model.as_deref()];
     let _ = write!(
         page,
-        "<header class=\"{class}\"><p class=\"word\"><b>{label}{}</b> <span>{}{} operations{}</span></p>",
-        Escaped(anomaly.as_deref().unwrap_or("")),
-        Escaped(
-            &history
-                .file()
-                .map(|file| format!("{file} · "))
-                .unwrap_or_default()
-        ),
-        history.len(),
-        Escaped(
-            &found
-                .model
-                .as_deref()
-                .map(|model| format!(" · {model}"))
-                .unwrap_or_default()
-        ),
+        "<header class=\"{class}\"><p class=\"word\"><b>{label}{}</b> <span>{}</span></p>",
+        Escaped(&anomaly),
+        Escaped(&facts.iter().flatten().join(" · "))
     );
     if let Some(sentence) = &found.sentence {
         let _ = write!(page, "<p class=\"sentence\">{}</p>", Escaped(sentence));

@@ -11,12 +11,13 @@
 //! still proves the history invalid, but an order that is found may not be valid.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::VecDeque;
 
 use super::program::Answer;
 use super::saturation::{Graph, SOUGHT, Source, Toll};
 use crate::history::OpId;
 use crate::search::{Exhausted, Meter};
+use crate::transactions::topological;
 
 /// Searches for an order of the operations known to have taken effect, in which every read falls between its
 /// write and the next. `required` caps the progress reported at a limit.
@@ -322,33 +323,14 @@ impl Arrangement {
     /// A topological order of the operations that took effect, as close to invocation order as possible.
     fn order(&self) -> Vec<OpId> {
         let count = self.graph.ops.len();
-        let own = |at: usize| self.graph.process.get(at + 1) == Some(&self.graph.process[at]);
-        let mut waits = vec![0u32; count];
-        for at in 0..count {
-            for &then in &self.following[at] {
-                waits[then] += 1;
-            }
-            if own(at) {
-                waits[at + 1] += 1;
-            }
-        }
-        let free = (0..count).filter(|&at| waits[at] == 0);
-        let mut ready: BinaryHeap<Reverse<(OpId, usize)>> =
-            free.map(|at| Reverse((self.graph.ops[at], at))).collect();
-        let mut order = Vec::with_capacity(count);
-        while let Some(Reverse((op, at))) = ready.pop() {
-            if self.graph.happened[at] {
-                order.push(op);
-            }
-            let next = own(at).then_some(at + 1);
-            for &then in self.following[at].iter().chain(&next) {
-                waits[then] -= 1;
-                if waits[then] == 0 {
-                    ready.push(Reverse((self.graph.ops[then], then)));
-                }
-            }
-        }
-        order
+        let successors = |at: usize| {
+            let own = self.graph.process.get(at + 1) == Some(&self.graph.process[at]);
+            self.following[at].iter().copied().chain(own.then_some(at + 1))
+        };
+        let order =
+            topological(count, successors, |at| self.graph.ops[at]).expect("the search left no cycle");
+        let happened = order.into_iter().filter(|&at| self.graph.happened[at]);
+        happened.map(|at| self.graph.ops[at]).collect()
     }
 
     /// Number of placed writes and their readers.

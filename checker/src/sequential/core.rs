@@ -1,19 +1,18 @@
 //! Minimizes and explains a violation of sequential consistency.
 
-use std::fmt::Write;
-
+use itertools::Itertools;
 use rustc_hash::FxHashSet;
 
 use super::Question;
 use super::program::{Answer, Need, Piece, Program};
 use super::search::search;
 use crate::explain::{self, EXPLAINING};
-use crate::history::{History, OpId, Operation, ProcessId};
+use crate::history::{History, OpId, ProcessId};
 use crate::model::{Domain, Effect, Model};
 use crate::search::MOMENTS_PER_MOVE;
 use crate::sort::ColdSort;
 use crate::transactions::visibility::check_visibility;
-use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix, Verdict, Visibility};
+use crate::verdict::{CoreOperation, Counterexample, Explain, Prefix, Verdict, Visibility};
 
 /// Move budget of each search during minimization. Optional operations multiply the configurations.
 const MOVE_BUDGET: u64 = 200_000;
@@ -40,27 +39,26 @@ pub(super) fn counterexample<D: Domain>(
     let mut gave_up = !reduces;
     let budget = question.budget.at_most(EXPLAINING);
     let mut core = if reduces {
-        let mut reduction = Reduction {
-            illegal: |known: &[OpId]| {
-                let mut meter = budget.meter().with_move_limit(MOVE_BUDGET);
-                // Building a large program is slow, so skip it once the time is up.
-                if budget.is_over() || !meter.prepare(ops.len() as u64 / MOMENTS_PER_MOVE) {
+        let mut illegal = |known: &[OpId]| {
+            let mut meter = budget.meter().with_move_limit(MOVE_BUDGET);
+            // Building a large program is slow, so skip it once the time is up.
+            if budget.is_over() || !meter.prepare(ops.len() as u64 / MOMENTS_PER_MOVE) {
+                gave_up = true;
+                return false;
+            }
+            let known: FxHashSet<OpId> = known.iter().copied().collect();
+            let mut less = Program::new(history, domain, &ops, Some(&known));
+            match search(&mut less, &mut meter) {
+                Answer::Illegal => true,
+                Answer::Legal(_) => false,
+                Answer::Exhausted { .. } => {
                     gave_up = true;
-                    return false;
+                    false
                 }
-                let known: FxHashSet<OpId> = known.iter().copied().collect();
-                let mut less = Program::new(history, domain, &ops, Some(&known));
-                match search(&mut less, &mut meter) {
-                    Answer::Illegal => true,
-                    Answer::Legal(_) => false,
-                    Answer::Exhausted { .. } => {
-                        gave_up = true;
-                        false
-                    }
-                }
-            },
+            }
         };
-        reduction.smallest(&[], &required)
+        let latest_first = required.iter().rev().map(|&op| vec![op]).collect_vec();
+        explain::quickxplain(&mut illegal, &mut Vec::new(), false, &latest_first)
     } else {
         causal_core(question, &required).unwrap_or(required)
     };
@@ -70,15 +68,12 @@ pub(super) fn counterexample<D: Domain>(
     let left_out = pieces.filter(|piece| piece.need == Need::Required && !left.contains(&piece.op));
     let (dropped, weakened): (Vec<Piece>, Vec<Piece>) = left_out.partition(|piece| piece.observes);
     let (concerned, unlisted) = concerned(history, domain, &ops, &core);
-    let story = Story {
-        concerned,
-        unlisted,
-        core,
+    Counterexample {
         weakened: weakened.len(),
         dropped: dropped.len(),
         minimal: !gave_up,
-    };
-    tell(history, domain, &story)
+        ..tell(history, domain, &core, &concerned, unlisted)
+    }
 }
 
 /// The required operations of a violation of causal consistency, which is found without a search.
@@ -92,52 +87,6 @@ fn causal_core(question: &Question<'_>, required: &[OpId]) -> Option<Vec<OpId>> 
         named.filter(|op| required.binary_search(op).is_ok()),
     ))
     .filter(|core| !core.is_empty())
-}
-
-/// QuickXplain (Junker 2004): finds a minimal invalid subset by bisection.
-struct Reduction<F> {
-    illegal: F,
-}
-
-impl<F: FnMut(&[OpId]) -> bool> Reduction<F> {
-    /// A minimal subset of `candidates` that is invalid together with `kept`. Their union must be invalid.
-    fn smallest(&mut self, kept: &[OpId], candidates: &[OpId]) -> Vec<OpId> {
-        if candidates.len() <= 1 {
-            return candidates.to_vec();
-        }
-        let (left, right) = candidates.split_at(candidates.len() / 2);
-        let with = |kept: &[OpId], more: &[OpId]| [kept, more].concat();
-        let kept_right = with(kept, right);
-        if (self.illegal)(&kept_right) {
-            return self.once_more(kept, right);
-        }
-        let needed_left = self.smallest(&kept_right, left);
-        let kept_left = with(kept, &needed_left);
-        let needed_right = if (self.illegal)(&kept_left) {
-            Vec::new()
-        } else {
-            self.smallest(&kept_left, right)
-        };
-        with(&needed_left, &needed_right)
-    }
-
-    fn once_more(&mut self, kept: &[OpId], candidates: &[OpId]) -> Vec<OpId> {
-        if candidates.len() == 1 && (self.illegal)(kept) {
-            return Vec::new();
-        }
-        self.smallest(kept, candidates)
-    }
-}
-
-/// The input to an explanation: the counterexample and the writers of the values that it mentions.
-struct Story {
-    core: Vec<OpId>,
-    concerned: Vec<OpId>,
-    /// The number of other writes whose process order may matter.
-    unlisted: usize,
-    weakened: usize,
-    dropped: usize,
-    minimal: bool,
 }
 
 /// The writes outside `core` of the values that it saw, and of those that a cas replaced with one of them. Also counts
@@ -196,75 +145,55 @@ fn by_process<D: Domain>(history: &History, domain: &D, ops: &[OpId]) -> String 
     let of = |&op: &OpId| (history.operation(op).process(), op);
     let mut ops: Vec<(ProcessId, OpId)> = ops.iter().map(of).collect();
     ops.cold_sort();
-    let mut text = String::new();
-    // Long explanations are truncated; the list of operations is complete.
     let mut processes = ops.chunk_by(|(one, _), (other, _)| one == other);
+    let mut each = Vec::new();
     for own in processes.by_ref().take(MOST_PROCESSES) {
-        let described = own.iter().take(MAX_DESCRIBED);
-        let described: Vec<String> = described
-            .map(|&(_, op)| explain::describe_operation(domain, history.operation(op)))
-            .collect();
-        let apart = if text.is_empty() { "" } else { "; " };
-        let _ = write!(
-            text,
-            "{apart}process {} {}",
-            own[0].0.0,
-            described.join(", then ")
-        );
-        if own.len() > described.len() {
-            let _ = write!(text, ", and {} more", own.len() - described.len());
-        }
+        let describe = |&(_, op): &(_, OpId)| explain::describe_operation(domain, history.operation(op));
+        let did = own.iter().take(MAX_DESCRIBED).map(describe).join(", then ");
+        each.push(match own.len().saturating_sub(MAX_DESCRIBED) {
+            0 => format!("process {} {did}", own[0].0),
+            more => format!("process {} {did}, and {more} more", own[0].0),
+        });
     }
-    match processes.count() {
-        0 => {}
-        more => {
-            let _ = write!(text, "; and {more} more processes");
-        }
+    if let more @ 1.. = processes.count() {
+        each.push(format!("and {more} more processes"));
     }
-    text
+    each.join("; ")
 }
 
-fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexample {
+/// Words a violation. `concerned` are the writes that explain what the `core` saw; `unlisted` more of them are omitted.
+fn tell<D: Domain>(
+    history: &History,
+    domain: &D,
+    core: &[OpId],
+    concerned: &[OpId],
+    unlisted: usize,
+) -> Counterexample {
+    let mut listed = [core, concerned].concat();
     let mut sentence = format!(
         "no order consistent with process order explains these operations: {}",
-        by_process(history, domain, &[&story.core[..], &story.concerned].concat())
+        by_process(history, domain, &listed)
     );
-    if story.unlisted > 0 {
-        let _ = write!(
-            sentence,
-            ". This also rests on the process order of up to {} other writes",
-            story.unlisted
-        );
+    if unlisted > 0 {
+        sentence += &format!(". This also rests on the process order of up to {unlisted} other writes");
     }
-    let mut listed: Vec<(OpId, bool)> = story.core.iter().map(|&op| (op, false)).collect();
-    listed.extend(story.concerned.iter().map(|&op| (op, true)));
     listed.cold_sort();
-    let operations = listed.into_iter().map(|(op, weakened)| {
+    let operations = listed.into_iter().map(|op| {
         let operation = history.operation(op);
-        CoreOperation::of(
-            operation,
-            weakened,
-            explain::describe_operation(domain, operation),
-        )
+        let said = explain::describe_operation(domain, operation);
+        CoreOperation::of(operation, concerned.contains(&op), said)
     });
-    let last = story.core.iter().map(|&op| history.operation(op));
-    let last = last.max_by_key(|operation| operation.record().completed);
+    let last = core
+        .iter()
+        .map(|&op| history.operation(op))
+        .max_by_key(|op| op.end());
     Counterexample {
         sentence,
-        anomaly: Anomaly::NoOrder,
-        key: None,
         init: domain.init_value(),
         operations: operations.collect(),
-        prefix: Prefix {
-            last_index: last.and_then(Operation::completed_index).unwrap_or(0),
-            last_time: last.and_then(Operation::completed_at).unwrap_or_default(),
-        },
-        weakened: story.weakened,
-        dropped: story.dropped,
-        minimal: story.minimal,
+        prefix: Prefix::until(last),
         faults: last.map_or_else(Vec::new, |last| explain::faults(history, last)),
-        cycle: Vec::new(),
-        stuck: Vec::new(),
+        ..Counterexample::default()
     }
 }
 

@@ -18,7 +18,7 @@ mod search;
 
 use rustc_hash::FxHashMap;
 
-use crate::check::{check, completed, limit_of, with_each_init};
+use crate::check::{check, limit_of, with_each_init};
 use crate::history::{History, NEVER, OpId, ProcessId};
 use crate::model::{
     CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, model_of,
@@ -26,10 +26,8 @@ use crate::model::{
 };
 use crate::reference::replay_processes;
 use crate::search::Budget;
-use crate::verdict::{
-    Analysis, Asked, CheckOptions, Explain, Limit, Linearization, ModelName, Stand, Verdict, Violations,
-    Witness,
-};
+use crate::transactions::topological;
+use crate::verdict::{Analysis, Asked, CheckOptions, Explain, Limit, ModelName, Stand, Verdict, Violations};
 use program::{Answer, Program};
 use search::search;
 
@@ -68,9 +66,7 @@ fn decide(history: &History, options: &CheckOptions, model: ModelName) -> Result
         && let Some(order) = merged(history, witness.orders.iter().map(|order| &*order.order))
     {
         return Ok(Analysis {
-            verdict: Verdict::Linearizable(Witness {
-                orders: vec![Linearization { key: None, order }],
-            }),
+            verdict: Verdict::ordered(None, order),
             question: Asked::Sequential,
             elapsed: budget.elapsed(),
             ..first
@@ -99,12 +95,8 @@ fn decide(history: &History, options: &CheckOptions, model: ModelName) -> Result
 fn merged<'a>(history: &History, orders: impl Iterator<Item = &'a [OpId]>) -> Option<Vec<OpId>> {
     let count = history.len();
     let mut after: Vec<Vec<OpId>> = vec![Vec::new(); count];
-    let mut waits = vec![0u32; count];
     let mut belongs = vec![false; count];
-    let mut edge = |before: OpId, then: OpId| {
-        after[before.0 as usize].push(then);
-        waits[then.0 as usize] += 1;
-    };
+    let mut edge = |before: OpId, then: OpId| after[before.0 as usize].push(then);
     for order in orders {
         for pair in order.windows(2) {
             edge(pair[0], pair[1]);
@@ -119,26 +111,18 @@ fn merged<'a>(history: &History, orders: impl Iterator<Item = &'a [OpId]>) -> Op
             edge(before, operation.id());
         }
         // Later operations need not follow an indeterminate one.
-        if operation.record().completed != NEVER {
+        if operation.end() != NEVER {
             last.insert(operation.process(), operation.id());
         }
     }
-    let mut ready: Vec<OpId> = (0..count as u32)
-        .map(OpId)
-        .filter(|op| belongs[op.0 as usize] && waits[op.0 as usize] == 0)
-        .collect();
-    let mut order = Vec::with_capacity(count);
-    while let Some(op) = ready.pop() {
-        order.push(op);
-        for &then in &after[op.0 as usize] {
-            waits[then.0 as usize] -= 1;
-            if waits[then.0 as usize] == 0 {
-                ready.push(then);
-            }
-        }
-    }
-    let wanted = belongs.iter().filter(|belongs| **belongs).count();
-    (order.len() == wanted).then_some(order)
+    let successors = |at: usize| after[at].iter().map(|then| then.0 as usize);
+    let order = topological(count, successors, |_| ())?.into_iter();
+    Some(
+        order
+            .filter(|&at| belongs[at])
+            .map(|at| OpId(at as u32))
+            .collect(),
+    )
 }
 
 /// A history and the limits of the search.
@@ -163,15 +147,10 @@ impl WithDomain for Question<'_> {
 
 impl Question<'_> {
     fn check<D: Domain>(&self, domain: &D) -> Result<Verdict, CheckError> {
-        domain
-            .validate(self.history)
-            .map_err(|(op, flaw)| self.history.malformed(op, flaw))?;
+        domain.validate(self.history)?;
         let outcome = caught(|| self.search(domain));
         Ok(outcome.unwrap_or_else(|ModelFailure { message }| {
-            let stand = Stand {
-                of: completed(self.history),
-                ..Stand::default()
-            };
+            let stand = Stand::at_start(self.history);
             Verdict::Unknown(Limit::ModelPanicked { message, stand })
         }))
     }
@@ -202,9 +181,7 @@ impl Question<'_> {
         if let Err(error) = replay_processes(self.history, domain, &order) {
             panic!("the search's own order must replay: {error}");
         }
-        Verdict::Linearizable(Witness {
-            orders: vec![Linearization { key: None, order }],
-        })
+        Verdict::ordered(None, order)
     }
 }
 

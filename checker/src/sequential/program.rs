@@ -109,7 +109,7 @@ impl<'d, D: Domain> Program<'d, D> {
             let operation = history.operation(op);
             // An operation treated as indeterminate has no result.
             let is_weakened = required.is_some_and(|required| !required.contains(&op));
-            let complete = operation.record().completed != NEVER && !is_weakened;
+            let complete = operation.end() != NEVER && !is_weakened;
             let Ok(Some(call)) = domain.call(operation, complete) else {
                 continue;
             };
@@ -133,7 +133,7 @@ impl<'d, D: Domain> Program<'d, D> {
                 program.branches.push(None);
             }
             let own = &mut program.processes[process];
-            let is_unknown = |last: &mut Piece| history.operation(last.op).record().completed == NEVER;
+            let is_unknown = |last: &mut Piece| history.operation(last.op).end() == NEVER;
             if let Some(unknown) = own.pop_if(is_unknown) {
                 let position = own.len() as u32;
                 own.push(piece);

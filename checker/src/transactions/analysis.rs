@@ -5,10 +5,11 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::budget::WorkBudget;
-use super::finding::{CaseEdge, Finding, Findings};
+use super::finding::{Finding, Findings};
 use super::order::TransactionOrder;
 use crate::history::{History, OpId, Outcome, Value};
 use crate::sort::ColdSort;
+use crate::verdict::CycleEdge;
 use crate::verdict::{
     AnomalyKind, Asked, ConsistencyModel, CoreOperation, TransactionOptions, Validity, Visibility, boundary,
     partial_check, seconds,
@@ -89,7 +90,7 @@ pub struct Case {
     /// The edges, if the case is a cycle. Each transaction precedes the next, and the last precedes the
     /// first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub cycle: Vec<CaseEdge>,
+    pub cycle: Vec<CycleEdge>,
     /// The transactions that the explanation names.
     pub transactions: Vec<CoreOperation>,
 }

@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use itertools::Itertools;
 use rayon::prelude::*;
 
 use super::digraph::{self, Digraph, Link};
@@ -197,65 +198,42 @@ impl Component<'_> {
             return None;
         }
         let rank = self.graph.ranks(|link| permitted.allows(link));
-        let mut best: Option<Vec<Edge>> = None;
-        for from in 0..self.transactions {
-            let starts = self
-                .graph
-                .edges(from)
-                .any(|(to, link)| wanted(&link) && rank[to] == rank[from]);
-            if !starts {
-                continue;
-            }
+        self.shortest(effort, |from, effort| {
             let own = rank[from];
-            let walk = self.walk_back(
-                from,
-                |stand, link, to| {
-                    let first = stand.vertex == from;
-                    rank[to] == own
-                        && if first {
-                            wanted(link)
-                        } else {
-                            permitted.allows(link)
-                        }
-                },
-                effort,
-            );
-            keep_shorter(&mut best, walk);
-            if *effort == 0 || best.as_ref().is_some_and(|best| best.len() <= SHORTEST) {
-                break;
-            }
-        }
-        best
+            let mut edges = self.graph.edges(from);
+            edges.find(|(to, link)| wanted(link) && rank[*to] == own)?;
+            let usable = |stand: Stand, link: &Link, to: Vertex| {
+                let first = stand.vertex == from;
+                rank[to] == own
+                    && if first {
+                        wanted(link)
+                    } else {
+                        permitted.allows(link)
+                    }
+            };
+            self.walk_back(from, usable, effort)
+        })
     }
 
     /// Finds a cycle that begins with an rw edge and has no other.
     fn single(&self, base: Permitted, effort: &mut usize) -> Option<Vec<Edge>> {
         let first = Permitted { rw: true, ..base };
         let rank = self.graph.ranks(|link| base.allows(link));
-        let mut best: Option<Vec<Edge>> = None;
-        for from in 0..self.transactions {
+        self.shortest(effort, |from, effort| {
             let own = rank[from];
-            let walk = self.walk_back(
-                from,
-                |stand, link, to| {
-                    let fits = if stand.vertex == from {
-                        link.relation == Relation::Rw && first.allows(link)
-                    } else {
-                        base.allows(link) || (link.continues && link.relation == Relation::Rw)
-                    };
-                    // Ranks never decrease along ww and wr edges, so a vertex ranked above the reader cannot
-                    // lead back to it. The relays of rw edges are not part of that order.
-                    let unranked = link.relation == Relation::Rw && !self.is_transaction(to);
-                    fits && (unranked || rank[to] <= own)
-                },
-                effort,
-            );
-            keep_shorter(&mut best, walk);
-            if *effort == 0 || best.as_ref().is_some_and(|best| best.len() <= SHORTEST) {
-                break;
-            }
-        }
-        best
+            let usable = |stand: Stand, link: &Link, to: Vertex| {
+                let fits = if stand.vertex == from {
+                    link.relation == Relation::Rw && first.allows(link)
+                } else {
+                    base.allows(link) || (link.continues && link.relation == Relation::Rw)
+                };
+                // Ranks never decrease along ww and wr edges, so a vertex ranked above the reader cannot
+                // lead back to it. The relays of rw edges are not part of that order.
+                let unranked = link.relation == Relation::Rw && !self.is_transaction(to);
+                fits && (unranked || rank[to] <= own)
+            };
+            self.walk_back(from, usable, effort)
+        })
     }
 
     /// A cycle in which no two rw edges are next to each other.
@@ -270,8 +248,7 @@ impl Component<'_> {
             edges
                 .filter_map(move |(to, link)| step(stand, &link, to).filter(|_| all.allows(&link)).map(state))
         });
-        let mut best: Option<Vec<Edge>> = None;
-        for from in 0..self.transactions {
+        self.shortest(effort, |from, effort| {
             let start = Stand {
                 vertex: from,
                 after_rw: false,
@@ -283,21 +260,29 @@ impl Component<'_> {
                     && step(start, &link, to).is_some_and(|next| rank[state(next)] == own)
             });
             if !starts {
-                continue;
+                return None;
             }
-            let walk = self.walk_back(
-                from,
-                |stand, link, to| {
-                    let (first, rw) = (stand == start, link.relation == Relation::Rw);
-                    let closes = to == from;
-                    all.allows(link)
-                        && (!first || rw)
-                        && !(closes && rw)
-                        && step(stand, link, to).is_some_and(|next| rank[state(next)] == own)
-                },
-                effort,
-            );
-            keep_shorter(&mut best, walk.map(simple));
+            let usable = |stand: Stand, link: &Link, to: Vertex| {
+                let (first, rw) = (stand == start, link.relation == Relation::Rw);
+                let closes = to == from;
+                all.allows(link)
+                    && (!first || rw)
+                    && !(closes && rw)
+                    && step(stand, link, to).is_some_and(|next| rank[state(next)] == own)
+            };
+            self.walk_back(from, usable, effort).map(simple)
+        })
+    }
+
+    /// The shortest of the cycles that `through` finds for each transaction, until the effort is spent.
+    fn shortest(
+        &self,
+        effort: &mut usize,
+        through: impl Fn(Vertex, &mut usize) -> Option<Vec<Edge>>,
+    ) -> Option<Vec<Edge>> {
+        let mut best: Option<Vec<Edge>> = None;
+        for from in 0..self.transactions {
+            best = best.into_iter().chain(through(from, effort)).min_by_key(Vec::len);
             if *effort == 0 || best.as_ref().is_some_and(|best| best.len() <= SHORTEST) {
                 break;
             }
@@ -398,14 +383,6 @@ fn step(stand: Stand, link: &Link, to: Vertex) -> Option<Stand> {
     })
 }
 
-fn keep_shorter(best: &mut Option<Vec<Edge>>, walk: Option<Vec<Edge>>) {
-    if let Some(walk) = walk
-        && best.as_ref().is_none_or(|best| walk.len() < best.len())
-    {
-        *best = Some(walk);
-    }
-}
-
 /// Reduces a closed walk without adjacent rw edges to a simple cycle with the same property.
 ///
 /// A walk that visits a transaction twice splits into two closed walks. If both had adjacent rw edges at the
@@ -427,11 +404,8 @@ fn simple(mut edges: Vec<Edge>) -> Vec<Edge> {
 }
 
 fn rw_neighbours(edges: &[Edge]) -> bool {
-    let next = edges.iter().cycle().skip(1);
-    edges
-        .iter()
-        .zip(next)
-        .any(|(one, two)| one.relation == Relation::Rw && two.relation == Relation::Rw)
+    let mut pairs = edges.iter().circular_tuple_windows();
+    pairs.any(|(one, two)| one.relation == Relation::Rw && two.relation == Relation::Rw)
 }
 
 /// Classifies a cycle by its edges.

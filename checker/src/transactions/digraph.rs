@@ -1,5 +1,10 @@
 //! A compact directed graph of dependencies, and its strongly connected components.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use itertools::Itertools;
+
 use super::transaction::WriteId;
 use crate::history::NEVER;
 use crate::verdict::{Evidence, Relation, Shape};
@@ -204,6 +209,34 @@ pub(crate) fn ranks<I: Iterator<Item = usize>>(vertices: usize, successors: impl
     }
     numbers.iter_mut().for_each(|number| *number -= rank + 1);
     numbers
+}
+
+/// Sorts a graph topologically, taking the ready vertex of the least `priority` first, and then the lowest.
+/// Returns `None` if the graph has a cycle.
+pub(crate) fn topological<P: Ord, I: Iterator<Item = usize>>(
+    vertices: usize,
+    successors: impl Fn(usize) -> I,
+    priority: impl Fn(usize) -> P,
+) -> Option<Vec<usize>> {
+    let mut waits = vec![0_u32; vertices];
+    (0..vertices).flat_map(&successors).for_each(|to| waits[to] += 1);
+    // There may be very many sources, so they stay out of the heap.
+    let sources = (0..waits.len()).filter(|&at| waits[at] == 0);
+    let mut sources = sources.map(|at| (priority(at), at)).sorted_unstable().peekable();
+    let (mut ready, mut order) = (BinaryHeap::new(), Vec::with_capacity(waits.len()));
+    loop {
+        let source = sources.next_if(|source| ready.peek().is_none_or(|Reverse(next)| source < next));
+        let Some((_, at)) = source.or_else(|| ready.pop().map(|Reverse(next)| next)) else {
+            return (order.len() == waits.len()).then_some(order);
+        };
+        order.push(at);
+        for to in successors(at) {
+            waits[to] -= 1;
+            if waits[to] == 0 {
+                ready.push(Reverse((priority(to), to)));
+            }
+        }
+    }
 }
 
 #[cfg(test)]

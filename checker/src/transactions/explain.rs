@@ -1,9 +1,12 @@
 //! Explains each edge of a dependency cycle.
 
+use itertools::Itertools;
+
 use super::digraph::Grounds;
-use super::finding::{CaseEdge, Finding};
+use super::finding::Finding;
 use super::transaction::{Transactions, WriteId};
 use crate::history::{Form, History, OpId, Operation};
+use crate::verdict::CycleEdge;
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
 
 /// Explains dependencies from a checker's knowledge of reads and writes.
@@ -43,30 +46,22 @@ pub(super) fn cycle(
             (Relation::Process, _) => in_process(transactions.history, edge),
             (_, _) => in_time(transactions.history, edge),
         };
-        cycle.push(CaseEdge {
+        cycle.push(CycleEdge {
             from: edge.from,
             to: edge.to,
-            relation: edge.relation,
-            evidence: edge.grounds.evidence,
             because,
+            relation: Some(edge.relation),
         });
     }
-    let order: Vec<String> = cycle
+    let order = cycle
         .iter()
-        .map(|edge| format!("T{} before T{}: {}", edge.from.0, edge.to.0, edge.because))
-        .collect();
-    let kind = AnomalyKind::Cycle(shape, evidence);
-    let sentence = format!(
-        "{}. {}. So each of them would have to come before itself",
-        kind.meaning(),
-        order.join("; ")
-    );
-    let mut seen = rustc_hash::FxHashSet::default();
-    named.retain(|&id| seen.insert(id));
+        .map(|edge| format!("T{} before T{}: {}", edge.from, edge.to, edge.because))
+        .join("; ");
+    let meaning = AnomalyKind::Cycle(shape, evidence).meaning();
     Finding {
         key: None,
-        sentence,
-        transactions: named,
+        sentence: format!("{meaning}. {order}. So each of them would have to come before itself"),
+        transactions: named.into_iter().unique().collect(),
         cycle,
     }
 }
@@ -108,25 +103,23 @@ pub(super) fn long_fork(transactions: &Transactions<'_>, core: Vec<OpId>) -> Fin
 }
 
 fn listed(transactions: &Transactions<'_>, ids: &[OpId]) -> String {
-    let each = ids
-        .iter()
-        .map(|&id| format!("T{} did {}", id.0, transactions.describe(id)));
-    each.collect::<Vec<_>>().join("; ")
+    let did = |&id: &OpId| format!("T{id} did {}", transactions.describe(id));
+    ids.iter().map(did).join("; ")
 }
 
 fn in_process(history: &History, edge: &Edge) -> String {
     let process = history.operation(edge.to).process();
-    format!("process {process} did T{} and then T{}", edge.from.0, edge.to.0)
+    format!("process {process} did T{} and then T{}", edge.from, edge.to)
 }
 
 fn in_time(history: &History, edge: &Edge) -> String {
     let (from, to) = (history.operation(edge.from), history.operation(edge.to));
     format!(
         "T{} had completed ({}) before T{} was invoked ({})",
-        edge.from.0,
+        edge.from,
         completion(from),
-        edge.to.0,
-        invocation(to),
+        edge.to,
+        invocation(to)
     )
 }
 

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
-
 use crate::history::{OpId, Value, abridged};
-use crate::verdict::{AnomalyKind, Evidence, Relation, Visibility};
+use crate::verdict::CycleEdge;
+use crate::verdict::{AnomalyKind, Visibility};
 
 /// One case of one kind of violation.
 #[derive(Clone, Debug)]
@@ -16,23 +15,7 @@ pub(super) struct Finding {
     /// The transactions that the explanation names.
     pub(super) transactions: Vec<OpId>,
     /// The cycle, if it is one.
-    pub(super) cycle: Vec<CaseEdge>,
-}
-
-/// Why one transaction precedes another.
-#[derive(Clone, Debug, Serialize)]
-pub struct CaseEdge {
-    /// The earlier transaction.
-    pub from: OpId,
-    /// The later transaction.
-    pub to: OpId,
-    /// The kind of dependency.
-    pub relation: Relation,
-    /// A human-readable explanation.
-    pub because: String,
-    /// Whether the edge relies on process order or real time.
-    #[serde(skip)]
-    pub evidence: Evidence,
+    pub(super) cycle: Vec<CycleEdge>,
 }
 
 /// All cases by their kind.
@@ -57,7 +40,7 @@ pub(super) const MOST_NAMED: usize = 8;
 /// Formats IDs as `T1, T2 and T5`. A long list is cut off with a count of the rest.
 pub(super) fn all_of(ids: impl ExactSizeIterator<Item = OpId>) -> String {
     let count = ids.len();
-    let mut names: Vec<String> = ids.take(MOST_NAMED).map(|id| format!("T{}", id.0)).collect();
+    let mut names: Vec<String> = ids.take(MOST_NAMED).map(|id| format!("T{id}")).collect();
     let last = match count.saturating_sub(MOST_NAMED) {
         0 => names.pop().unwrap_or_default(),
         more => format!("{more} more"),

@@ -172,28 +172,21 @@ impl Dependencies {
             }
         }
         events.sort_unstable();
-        let time = Link {
-            relation: Relation::Realtime,
+        let link = |relation, evidence| Link {
+            relation,
             grounds: Grounds {
-                evidence: Evidence::Realtime,
+                evidence,
                 ..Grounds::DATA
             },
             continues: false,
             write: None,
         };
+        let time = link(Relation::Realtime, Evidence::Realtime);
         let onward = Link {
             continues: true,
             ..time
         };
-        let process = Link {
-            relation: Relation::Process,
-            grounds: Grounds {
-                evidence: Evidence::Process,
-                ..Grounds::DATA
-            },
-            continues: false,
-            write: None,
-        };
+        let process = link(Relation::Process, Evidence::Process);
         // Process order follows the history, which also orders transactions with equal timestamps.
         let mut last_of_process = rustc_hash::FxHashMap::default();
         for id in transactions.ids().filter(|&id| counts(id)) {

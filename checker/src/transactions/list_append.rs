@@ -10,6 +10,8 @@
 //! committed meanwhile. Where a transaction sees its own appends then says nothing about their final position
 //! ([`OwnAppends`]).
 
+use itertools::Itertools;
+
 use super::budget::WorkBudget;
 use super::digraph::Grounds;
 use super::explain::Explain;
@@ -18,6 +20,7 @@ use super::graph::{Dependencies, happened};
 use super::met::Met;
 use super::tables::{Numbers, push_under};
 use super::transaction::{Step, Transactions, WriteId};
+use crate::history::Value;
 use crate::history::{Elements, OpId, Outcome, Packed};
 use crate::verdict::{AnomalyKind, OwnAppends, Relation};
 
@@ -581,25 +584,14 @@ impl<'a> Lists<'a> {
 impl<'a> Lists<'a> {
     fn internal(&self, id: OpId, key: u32, elements: Elements<'a>, expected: &Expected<'a>) -> Finding {
         let name = self.transactions.key(key);
-        let own: Vec<String> = expected
-            .own
-            .iter()
-            .map(|value| value.to_value().to_string())
-            .collect();
-        let expected = match expected.before {
-            Some(before) if own.is_empty() => format!("it had read {} before", whole(before)),
-            Some(before) => {
-                format!(
-                    "it had read {} before and then appended {}",
-                    whole(before),
-                    own.join(", ")
-                )
-            }
-            None => format!("it had appended {} before", own.join(", ")),
+        let own = expected.own.iter().map(|value| value.to_value()).join(", ");
+        let expected = match expected.before.map(whole) {
+            Some(before) if expected.own.is_empty() => format!("it had read {before} before"),
+            Some(before) => format!("it had read {before} before and then appended {own}"),
+            None => format!("it had appended {own} before"),
         };
         let sentence = format!(
-            "T{} read {} of key {name}, although {expected}",
-            id.0,
+            "T{id} read {} of key {name}, although {expected}",
             whole(elements)
         );
         Finding::new(Some(name.clone()), sentence, vec![id])
@@ -609,16 +601,10 @@ impl<'a> Lists<'a> {
     fn reversed(&self, key: u32, first: WriteId, second: WriteId) -> Finding {
         let name = self.transactions.key(key);
         let list = &self.lists[key as usize];
-        let place = self.places[second.0 as usize];
-        let by = self.transactions.write(first).by;
-        let witness = list.witness.expect("a list with elements was read by somebody");
+        let (witness, shown) = list.shown(self.places[second.0 as usize] as usize);
+        let ((first, by), (second, _)) = (self.appended(first), self.appended(second));
         let sentence = format!(
-            "T{} appended {} and then {} to key {name}, but they appear in the opposite order (T{} read {})",
-            by.0,
-            self.transactions.value(second).to_value(),
-            self.transactions.value(first).to_value(),
-            witness.0,
-            list.shown(place as usize),
+            "T{by} appended {second} and then {first} to key {name}, but they appear in the opposite order ({shown})"
         );
         Finding::new(Some(name.clone()), sentence, vec![by, witness])
     }
@@ -627,105 +613,75 @@ impl<'a> Lists<'a> {
         let name = self.transactions.key(key);
         let order = &self.lists[key as usize].order;
         let sentence = format!(
-            "T{} read key {name} = {} and T{} read {}: they differ at position {}, so neither is a prefix \
+            "T{} read key {name} = {} and T{against} read {}: they differ at position {}, so neither is a prefix \
              of the other",
-            seen.by.0,
+            seen.by,
             around(seen.elements, common),
-            against.0,
             window(order.iter().map(|element| element.value), order.len(), common),
-            common + 1,
+            common + 1
         );
         Finding::new(Some(name.clone()), sentence, vec![seen.by, against])
     }
 
-    fn garbage_read(&self, key: u32, seen: Seen<'a>, value: Packed<'_>) -> Finding {
+    /// A finding about one read. `how` continues the sentence after the list.
+    fn wrong_read(&self, key: u32, seen: Seen<'a>, how: &str, writer: Option<OpId>) -> Finding {
         let name = self.transactions.key(key);
-        let sentence = format!(
-            "T{} read key {name} = {} with {}, which no client appended",
-            seen.by.0,
-            whole(seen.elements),
-            value.to_value(),
-        );
-        Finding::new(Some(name.clone()), sentence, vec![seen.by])
+        let sentence = format!("T{} read key {name} = {}{how}", seen.by, whole(seen.elements));
+        let named = writer.into_iter().chain([seen.by]).collect();
+        Finding::new(Some(name.clone()), sentence, named)
+    }
+
+    /// The element that a write appended, and its transaction.
+    fn appended(&self, write: WriteId) -> (Value, OpId) {
+        (
+            self.transactions.value(write).to_value(),
+            self.transactions.write(write).by,
+        )
+    }
+
+    fn garbage_read(&self, key: u32, seen: Seen<'a>, value: Packed<'_>) -> Finding {
+        let how = format!(" with {}, which no client appended", value.to_value());
+        self.wrong_read(key, seen, &how, None)
     }
 
     fn aborted_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
-        let name = self.transactions.key(key);
-        let (value, write) = (self.transactions.value(write), self.transactions.write(write));
-        let sentence = format!(
-            "T{} read key {name} = {} with {}, which T{} appended and which failed",
-            seen.by.0,
-            whole(seen.elements),
-            value.to_value(),
-            write.by.0,
-        );
-        Finding::new(Some(name.clone()), sentence, vec![write.by, seen.by])
+        let (value, by) = self.appended(write);
+        let how = format!(" with {value}, which T{by} appended and which failed");
+        self.wrong_read(key, seen, &how, Some(by))
     }
 
     fn intermediate_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
-        let name = self.transactions.key(key);
-        let (value, write) = (self.transactions.value(write), self.transactions.write(write));
-        let sentence = format!(
-            "T{} read key {name} = {}, up to {}, which T{} appended before it appended more",
-            seen.by.0,
-            whole(seen.elements),
-            value.to_value(),
-            write.by.0,
-        );
-        Finding::new(Some(name.clone()), sentence, vec![write.by, seen.by])
+        let (value, by) = self.appended(write);
+        let how = format!(", up to {value}, which T{by} appended before it appended more");
+        self.wrong_read(key, seen, &how, Some(by))
     }
 
     fn dirty_update(&self, key: u32, aborted: WriteId, committed: WriteId) -> Finding {
         let name = self.transactions.key(key);
         let list = &self.lists[key as usize];
-        let [dirty, value] = [aborted, committed].map(|write| self.transactions.value(write).to_value());
-        let (aborted, place) = (
-            self.transactions.write(aborted),
-            self.places[committed.0 as usize],
-        );
-        let committed = self.transactions.write(committed);
-        let witness = list.witness.expect("a list with elements was read by somebody");
+        let ((dirty, failed), (value, by)) = (self.appended(aborted), self.appended(committed));
+        let (witness, shown) = list.shown(self.places[committed.0 as usize] as usize);
         let sentence = format!(
-            "T{} appended {} to key {name} after {}, which T{} appended and which failed (T{} read {})",
-            committed.by.0,
-            value,
-            dirty,
-            aborted.by.0,
-            witness.0,
-            list.shown(place as usize),
+            "T{by} appended {value} to key {name} after {dirty}, which T{failed} appended and which failed ({shown})"
         );
-        Finding::new(
-            Some(name.clone()),
-            sentence,
-            vec![aborted.by, committed.by, witness],
-        )
+        Finding::new(Some(name.clone()), sentence, vec![failed, by, witness])
     }
 
     fn future_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
-        let name = self.transactions.key(key);
-        let sentence = format!(
-            "T{} read key {name} = {} with {}, which it appended only afterwards",
-            seen.by.0,
-            whole(seen.elements),
-            self.transactions.value(write).to_value(),
+        let how = format!(
+            " with {}, which it appended only afterwards",
+            self.appended(write).0
         );
-        Finding::new(Some(name.clone()), sentence, vec![seen.by])
+        self.wrong_read(key, seen, &how, None)
     }
 }
 
 impl Explain for Lists<'_> {
     fn because(&self, from: OpId, to: OpId, relation: Relation, write: WriteId) -> (String, Vec<OpId>) {
         let what = self.transactions.write(write);
-        let (name, value) = (
-            self.transactions.key(what.key),
-            self.transactions.value(write).to_value(),
-        );
+        let (name, (value, _)) = (self.transactions.key(what.key), self.appended(write));
         let list = &self.lists[what.key as usize];
         let place = self.places[write.0 as usize];
-        let shown = |place: usize| {
-            let witness = list.witness.expect("a list with elements was read by somebody");
-            (format!("T{} read {}", witness.0, list.shown(place)), witness)
-        };
         let end = if place == UNREAD {
             list.order.len()
         } else {
@@ -738,17 +694,13 @@ impl Explain for Lists<'_> {
                     (self.transactions.write(earlier).by == from).then_some(element.value.to_value())
                 });
                 let earlier = earlier.map_or("something".to_owned(), |value| value.to_string());
-                let (seen, witness) = shown(end.saturating_sub(usize::from(place == UNREAD)));
+                let (witness, seen) = list.shown(end.saturating_sub(usize::from(place == UNREAD)));
                 let text = if place == UNREAD {
                     format!(
-                        "T{} appended {value} to key {name} after everything that was read, T{}'s {earlier} included ({seen})",
-                        to.0, from.0
+                        "T{to} appended {value} to key {name} after everything that was read, T{from}'s {earlier} included ({seen})"
                     )
                 } else {
-                    format!(
-                        "T{} appended {value} to key {name} after T{} appended {earlier} ({seen})",
-                        to.0, from.0
-                    )
+                    format!("T{to} appended {value} to key {name} after T{from} appended {earlier} ({seen})")
                 };
                 (text, vec![witness])
             }
@@ -760,21 +712,19 @@ impl Explain for Lists<'_> {
                 let read = read.map_or("nothing".to_owned(), |seen| whole(seen.elements));
                 if place == UNREAD {
                     let text = format!(
-                        "T{} read key {name} = {read} without {value}, which T{} appended and no read shows, so after what was read",
-                        from.0, to.0
+                        "T{from} read key {name} = {read} without {value}, which T{to} appended and no read shows, so after what was read"
                     );
                     (text, Vec::new())
                 } else {
-                    let (seen, witness) = shown(end);
+                    let (witness, seen) = list.shown(end);
                     let text = format!(
-                        "T{} read key {name} = {read} without {value}, which T{} appended ({seen})",
-                        from.0, to.0
+                        "T{from} read key {name} = {read} without {value}, which T{to} appended ({seen})"
                     );
                     (text, vec![witness])
                 }
             }
             Relation::Wr | Relation::Process | Relation::Realtime => {
-                let text = format!("T{} read {value} in key {name}, which T{} appended", to.0, from.0);
+                let text = format!("T{to} read {value} in key {name}, which T{from} appended");
                 (text, Vec::new())
             }
         }
@@ -782,12 +732,12 @@ impl Explain for Lists<'_> {
 }
 
 impl List<'_> {
-    fn shown(&self, place: usize) -> String {
-        window(
-            self.order.iter().map(|element| element.value),
-            self.order.len(),
-            place,
-        )
+    /// The transaction that read the longest version, and a phrase for what it read around `place`.
+    fn shown(&self, place: usize) -> (OpId, String) {
+        let witness = self.witness.expect("a list with elements was read by somebody");
+        let elements = self.order.iter().map(|element| element.value);
+        let read = window(elements, self.order.len(), place);
+        (witness, format!("T{witness} read {read}"))
     }
 }
 

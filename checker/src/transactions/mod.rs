@@ -115,8 +115,7 @@ pub use crate::verdict::{
     TransactionOptions, Unwritten,
 };
 pub use analysis::{Anomalies, Case, TransactionAnalysis};
-pub(crate) use digraph::ranks;
-pub use finding::CaseEdge;
+pub(crate) use digraph::{ranks, topological};
 pub use order::TransactionOrder;
 pub use simulate::{Store, TransactionSimulation, Workload};
 pub use verdict::check;

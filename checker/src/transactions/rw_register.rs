@@ -11,6 +11,8 @@
 //! If the options state that single keys are sequentially consistent or linearizable, the same inferences
 //! hold without these restrictions.
 
+use std::fmt;
+
 use rustc_hash::FxHashSet;
 
 use super::budget::WorkBudget;
@@ -21,6 +23,7 @@ use super::graph::{Dependencies, happened};
 use super::met::Met;
 use super::prefilled::Prefilled;
 use super::tables::push_under;
+use super::transaction::Write;
 use super::transaction::{Step, Transactions, WriteId};
 use super::version_order::{Because, Order, Orders, Touch, Version, forgotten};
 use crate::history::{OpId, Outcome, Packed};
@@ -100,7 +103,10 @@ impl<'a> Registers<'a> {
             let key = transactions.key_of(step);
             let (place, new) = met.meet(key);
             if new {
-                keys.push(Known::nothing(key));
+                keys.push(Known {
+                    key,
+                    ..Known::default()
+                });
             }
             match step {
                 Step::Write(write) => {
@@ -205,55 +211,33 @@ impl<'a> Registers<'a> {
     ) {
         let transactions = self.transactions;
         let name = transactions.key(key);
-        let tell = |sentence: String, who: Vec<OpId>| Finding::new(Some(name.clone()), sentence, who);
-        let value = || seen.to_value();
+        let mut report = |kind, which: fmt::Arguments<'_>, named: &[OpId]| {
+            findings.add(kind, || {
+                let sentence = format!("T{id} read key {name} = {}, which {which}", seen.to_value());
+                Finding::new(Some(name.clone()), sentence, named.to_vec())
+            });
+        };
         let write = match source {
             Source::Version(Version::Initial(_) | Version::Late(_)) => return,
             Source::Version(Version::Written(write)) => write,
             Source::Garbage => {
-                findings.add(AnomalyKind::GarbageRead, || {
-                    tell(
-                        format!("T{} read key {name} = {}, which no client wrote", id.0, value()),
-                        vec![id],
-                    )
-                });
-                return;
+                return report(AnomalyKind::GarbageRead, format_args!("no client wrote"), &[id]);
             }
         };
-        let written = transactions.write(write);
-        self.seen[written.by.0 as usize] = true;
-        if written.by == id {
+        let Write { by, replaced, .. } = transactions.write(write);
+        self.seen[by.0 as usize] = true;
+        if by == id {
             // Writes are numbered in the order of the steps.
             if last_write.is_none_or(|last| write > last) {
-                findings.add(AnomalyKind::FutureRead, || {
-                    let sentence = format!(
-                        "T{} read key {name} = {}, which it wrote only afterwards",
-                        id.0,
-                        value()
-                    );
-                    tell(sentence, vec![id])
-                });
+                let which = format_args!("it wrote only afterwards");
+                report(AnomalyKind::FutureRead, which, &[id]);
             }
-        } else if transactions.outcome(written.by) == Outcome::Fail {
-            findings.add(AnomalyKind::G1a, || {
-                let sentence = format!(
-                    "T{} read key {name} = {}, which T{} wrote and which failed",
-                    id.0,
-                    value(),
-                    written.by.0
-                );
-                tell(sentence, vec![written.by, id])
-            });
-        } else if written.replaced {
-            findings.add(AnomalyKind::G1b, || {
-                let sentence = format!(
-                    "T{} read key {name} = {}, which T{} wrote before it wrote something else",
-                    id.0,
-                    value(),
-                    written.by.0
-                );
-                tell(sentence, vec![written.by, id])
-            });
+        } else if transactions.outcome(by) == Outcome::Fail {
+            let which = format_args!("T{by} wrote and which failed");
+            report(AnomalyKind::G1a, which, &[by, id]);
+        } else if replaced {
+            let which = format_args!("T{by} wrote before it wrote something else");
+            report(AnomalyKind::G1b, which, &[by, id]);
         }
     }
 
@@ -261,8 +245,7 @@ impl<'a> Registers<'a> {
         let name = self.transactions.key(key);
         let did = if own { "had written" } else { "had read" };
         let sentence = format!(
-            "T{} read key {name} = {}, although it {did} {} before",
-            id.0,
+            "T{id} read key {name} = {}, although it {did} {} before",
             seen.to_value(),
             now.to_value()
         );
@@ -301,8 +284,8 @@ impl<'a> Registers<'a> {
             "the values of key {name} cannot be ordered if {}. {value} before {init}: T{} had it at \
              {value} before T{} read {init}, the initial value",
             because.assumption(),
-            earlier.by.0,
-            later.by.0,
+            earlier.by,
+            later.by
         );
         Finding::new(Some(name.clone()), sentence, vec![earlier.by, later.by])
     }
@@ -318,7 +301,7 @@ impl<'a> Registers<'a> {
                 );
                 let reason = match order.because {
                     Because::ReadThenWritten => {
-                        format!("T{} read {before} and wrote {after}", order.shown_by.0.0)
+                        format!("T{} read {before} and wrote {after}", order.shown_by.0)
                     }
                     _ => self.followed(order, &before, &after),
                 };
@@ -529,14 +512,10 @@ impl<'a> Registers<'a> {
         );
         if order.because == Because::Process {
             let process = self.transactions.get(earlier).process;
-            format!(
-                "process {process} {first} {before} in T{} and then {second} {after} in T{}",
-                earlier.0, later.0
-            )
+            format!("process {process} {first} {before} in T{earlier} and then {second} {after} in T{later}")
         } else {
             format!(
-                "T{}, which {first} {before}, had completed before T{} was invoked, which {second} {after}",
-                earlier.0, later.0
+                "T{earlier}, which {first} {before}, had completed before T{later} was invoked, which {second} {after}"
             )
         }
     }
@@ -559,15 +538,6 @@ struct Known<'a> {
     written: Option<WriteId>,
     /// What a read would have to see now, and whether the transaction wrote it.
     now: Option<(Packed<'a>, bool)>,
-}
-
-impl Known<'_> {
-    fn nothing(key: u32) -> Self {
-        Known {
-            key,
-            ..Known::default()
-        }
-    }
 }
 
 /// The orders that versions are assumed to follow, each with the grounds of the edges that it implies.
@@ -597,7 +567,7 @@ impl Explain for Registers<'_> {
         );
         if relation == Relation::Wr {
             return (
-                format!("T{} read key {name} = {value}, which T{} wrote", to.0, from.0),
+                format!("T{to} read key {name} = {value}, which T{from} wrote"),
                 Vec::new(),
             );
         }
@@ -617,21 +587,19 @@ impl Explain for Registers<'_> {
         let order = order.expect("every edge was made from an order of versions");
         let before = self.value(order.before, from);
         let first = match relation {
-            Relation::Ww => format!("T{} wrote key {name} = {before}", from.0),
-            _ => format!("T{} read key {name} = {before}", from.0),
+            Relation::Ww => format!("T{from} wrote key {name} = {before}"),
+            _ => format!("T{from} read key {name} = {before}"),
         };
         let text = match order.because {
             Because::ReadThenWritten if self.value(order.before, to) == before => {
-                format!("{first}, which T{} read too and replaced by {value}", to.0)
+                format!("{first}, which T{to} read too and replaced by {value}")
             }
-            Because::Initial | Because::ReadThenWritten => format!(
-                "{first}, before T{} or any other transaction wrote it ({value})",
-                to.0
-            ),
+            Because::Initial | Because::ReadThenWritten => {
+                format!("{first}, before T{to} or any other transaction wrote it ({value})")
+            }
             Because::Process | Because::Realtime => format!(
-                "{first}, and T{} wrote {value}, which came later: {}",
-                to.0,
-                self.followed(&order, &before, &value.to_string()),
+                "{first}, and T{to} wrote {value}, which came later: {}",
+                self.followed(&order, &before, &value.to_string())
             ),
         };
         (text, vec![order.shown_by.0, order.shown_by.1])

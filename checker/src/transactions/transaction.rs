@@ -1,5 +1,6 @@
 //! Parses a history's operations as transactions.
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 
 use super::budget::WorkBudget;
@@ -136,7 +137,6 @@ impl<'a> Transactions<'a> {
     ) -> Result<Option<Transactions<'a>>, HistoryError> {
         let values = Values::of(history);
         let mut parser = Parser {
-            history,
             form,
             values: &values,
             list: Vec::with_capacity(history.len()),
@@ -293,17 +293,8 @@ pub(super) fn describe_transaction(operation: Operation<'_>) -> String {
         Outcome::Ok if !operation.output().is_nil() => operation.output(),
         _ => operation.input(),
     };
-    let steps: Vec<String> = value
-        .as_list()
-        .unwrap_or_default()
-        .iter()
-        .map(|step| {
-            let parts = step.as_list().unwrap_or_default();
-            let words: Vec<String> = parts.iter().map(Value::to_string).collect();
-            words.join(" ")
-        })
-        .collect();
-    format!("[{}]", steps.join(", "))
+    let steps = value.items().iter().map(|step| step.items().iter().join(" "));
+    format!("[{}]", steps.format(", "))
 }
 
 /// Approximate memory use of these numbers of transactions, steps and writes, in bytes.
@@ -314,7 +305,6 @@ fn bytes(transactions: usize, steps: usize, writes: usize) -> u64 {
 
 /// The transactions that were parsed so far.
 struct Parser<'p> {
-    history: &'p History,
     form: Form,
     values: &'p Values<'p>,
     list: Vec<Transaction>,
@@ -328,16 +318,15 @@ struct Parser<'p> {
 
 impl<'p> Parser<'p> {
     fn add(&mut self, operation: Operation<'_>) -> Result<(), HistoryError> {
-        let (history, form, values) = (self.history, self.form, self.values);
+        let (form, values) = (self.form, self.values);
         let record = operation.record();
         let happened = record.outcome == Outcome::Ok;
         let recorded = match happened && record.output != Word::NIL {
             true => record.output,
             false => record.input,
         };
-        let malformed = |flaw| history.malformed(operation.id(), flaw);
         let wrong = |wanted: &'static str, found: Packed<'_>| {
-            malformed(Flaw::wrong_value("txn", wanted, found.to_value()))
+            operation.malformed(Flaw::wrong_value("txn", wanted, found.to_value()))
         };
         let offset = values.offset(recorded);
         let list = values.get(offset);
@@ -352,11 +341,8 @@ impl<'p> Parser<'p> {
             let (f, key, value) =
                 parts(step).ok_or_else(|| wrong("steps of the form [f, key, value]", step))?;
             let kind = kind_of(f, form).ok_or_else(|| {
-                malformed(Flaw::unknown_function(
-                    f.to_value(),
-                    form.as_str(),
-                    format!("r, {}", form.write_name()),
-                ))
+                let known = format!("r, {}", form.write_name());
+                operation.malformed(Flaw::unknown_function(f.to_value(), form.as_str(), known))
             })?;
             let key = self.number(key);
             let write = match kind {

@@ -5,10 +5,10 @@ use super::decide;
 use super::invariants::{bank, long_fork, monotonic, watch};
 use super::transaction::Form;
 use crate::explain;
-use crate::history::{Flaw, History, HistoryError, NEVER, Operation, Value};
+use crate::history::{Flaw, History, HistoryError, NEVER, Value};
 use crate::verdict::{
-    Analysis, Anomaly, Asked, Counterexample, CycleEdge, Limit, Linearization, ModelName, Prefix,
-    TransactionOptions, Validity, Verdict, Witness,
+    Analysis, Anomaly, Asked, Counterexample, Limit, Linearization, ModelName, Prefix, TransactionOptions,
+    Validity, Verdict, Witness,
 };
 
 /// Checks a history against a transactional model.
@@ -47,6 +47,7 @@ impl TransactionAnalysis {
     pub(crate) fn into_analysis(self, history: &History, init: Value) -> Analysis {
         let notes = Vec::from_iter(self.partial_note());
         let worst = self.anomalies.first().filter(|found| found.forbidden);
+        let serial = self.witness.filter(|it| !it.snapshots).map(|it| it.order);
         let verdict = match (self.valid, worst) {
             (Validity::False, Some(worst)) => {
                 let sentence = self.sentence.clone().unwrap_or_default();
@@ -61,15 +62,7 @@ impl TransactionAnalysis {
             }
             _ => Verdict::Linearizable(Witness {
                 // An order of snapshots and commits is not a linearization.
-                orders: self
-                    .witness
-                    .filter(|order| !order.snapshots)
-                    .map(|serial| Linearization {
-                        key: None,
-                        order: serial.order,
-                    })
-                    .into_iter()
-                    .collect(),
+                orders: Vec::from_iter(serial.map(|order| Linearization { key: None, order })),
             }),
         };
         Analysis {
@@ -91,17 +84,7 @@ fn counterexample(history: &History, worst: &Anomalies, sentence: String, init: 
         .transactions
         .iter()
         .map(|operation| history.operation(operation.id))
-        .max_by_key(|operation| Some(operation.record().completed).filter(|&at| at != NEVER));
-    let prefix = Prefix {
-        last_index: last.and_then(Operation::completed_index).unwrap_or(0),
-        last_time: last.and_then(Operation::completed_at).unwrap_or_default(),
-    };
-    let cycle = case.cycle.iter().map(|edge| CycleEdge {
-        from: edge.from,
-        to: edge.to,
-        because: edge.because.clone(),
-        relation: Some(edge.relation),
-    });
+        .max_by_key(|operation| Some(operation.end()).filter(|&at| at != NEVER));
     Counterexample {
         sentence,
         anomaly: Anomaly::Isolation(worst.kind),
@@ -109,11 +92,9 @@ fn counterexample(history: &History, worst: &Anomalies, sentence: String, init: 
         init,
         faults: last.map_or_else(Vec::new, |last| explain::faults(history, last)),
         operations: case.transactions.clone(),
-        prefix,
-        weakened: 0,
+        prefix: Prefix::until(last),
         dropped: history.len() - case.transactions.len(),
-        minimal: false,
-        cycle: cycle.collect(),
-        stuck: Vec::new(),
+        cycle: case.cycle.clone(),
+        ..Counterexample::default()
     }
 }

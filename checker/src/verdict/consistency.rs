@@ -4,7 +4,9 @@ mod visibility;
 
 use std::str::FromStr;
 
+use itertools::Itertools;
 use serde::Serialize;
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use super::anomaly::Evidence::{self, Data, Process, Realtime};
 use super::anomaly::{AnomalyKind as Kind, Shape};
@@ -27,20 +29,7 @@ pub use visibility::Visibility;
 /// forbid: a failing history violates the model, but a passing one may violate it too. For registers, whose version
 /// order is only partly known, the same holds for every model between read uncommitted and consistent view.
 /// Read atomic, causal, prefix, snapshot isolation and stronger models are decided exactly.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    Hash,
-    PartialOrd,
-    Ord,
-    Serialize,
-    strum::Display,
-    strum::IntoStaticStr,
-    strum::VariantArray,
-)]
+#[derive(Clone, Copy, Debug, Display, PartialEq, Eq, Hash, Serialize, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 #[serde(into = "&str")]
 #[allow(missing_docs, reason = "the names are those of the papers above")]
@@ -87,7 +76,7 @@ struct Rules {
 
 impl ConsistencyModel {
     /// Every model, roughly from the weakest to the strongest.
-    pub const ALL: &'static [ConsistencyModel] = <Self as strum::VariantArray>::VARIANTS;
+    pub const ALL: &'static [ConsistencyModel] = Self::VARIANTS;
 
     /// The friendly name, or the canonical one where there is no other.
     pub fn as_str(self) -> &'static str {
@@ -333,15 +322,8 @@ impl FromStr for ConsistencyModel {
                      strong-session-serializable for transactions"
                 );
             }
-            let known: Vec<&str> = M::ALL
-                .iter()
-                .map(|model| model.as_str())
-                .chain(sessions)
-                .collect();
-            format!(
-                "unknown consistency model {name:?}; known models: {}",
-                known.join(", ")
-            )
+            let known = M::ALL.iter().map(|it| it.as_str()).chain(sessions).join(", ");
+            format!("unknown consistency model {name:?}; known models: {known}")
         })
     }
 }

@@ -9,8 +9,10 @@ mod transaction_options;
 use std::fmt;
 use std::time::Duration;
 
+use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::history::NEVER;
 use crate::history::{History, Nanos, OpId, Operation, Outcome, ProcessId, Value};
 
 pub use anomaly::{AnomalyKind, Evidence, Relation, Shape};
@@ -56,7 +58,7 @@ pub struct Linearization {
 }
 
 /// A violation, reduced to as few operations as possible.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Counterexample {
     /// A human-readable explanation of what was observed and why it is impossible.
     pub sentence: String,
@@ -94,12 +96,22 @@ pub struct Counterexample {
 }
 
 /// The end of the history prefix that contains a violation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Prefix {
     /// The index of the last event needed.
     pub last_index: u64,
     /// The time of that event.
     pub last_time: Nanos,
+}
+
+impl Prefix {
+    /// The prefix that ends with the completion of `last`. It is empty if there is none.
+    pub(crate) fn until(last: Option<Operation<'_>>) -> Prefix {
+        Prefix {
+            last_index: last.and_then(Operation::completed_index).unwrap_or(0),
+            last_time: last.and_then(Operation::completed_at).unwrap_or_default(),
+        }
+    }
 }
 
 /// One operation of a counterexample.
@@ -167,7 +179,7 @@ pub struct CycleEdge {
 }
 
 /// Kinds of violation, by their common names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Anomaly {
@@ -196,6 +208,7 @@ pub enum Anomaly {
     /// A cas reported a mismatch although the value cannot have been another one.
     WrongMismatch,
     /// None of the above: no order explains these operations.
+    #[default]
     NoOrder,
     /// An invariant of a user's program is violated.
     Invariant,
@@ -281,6 +294,17 @@ pub struct Stand {
     pub explained: usize,
     /// The total number of completed operations in the subhistory.
     pub of: usize,
+}
+
+impl Stand {
+    /// The progress of a search that has linearized nothing.
+    pub(crate) fn at_start(history: &History) -> Stand {
+        let of = history.operations().filter(|op| op.end() != NEVER).count();
+        Stand {
+            of,
+            ..Stand::default()
+        }
+    }
 }
 
 /// The property that was checked, which determines what a valid verdict means.
@@ -388,8 +412,7 @@ impl fmt::Display for Limit {
             Limit::ModelPanicked { message, stand } => {
                 (format!("the model failed: {message}"), "fix the model", stand)
             }
-            Limit::NoEvidence { why } => return out.write_str(why),
-            Limit::GivenUp { why } => return out.write_str(why),
+            Limit::NoEvidence { why } | Limit::GivenUp { why } => return out.write_str(why),
             Limit::Stopped => return out.write_str("stopped before a verdict was reached"),
         };
         write!(out, "{what}")?;
@@ -405,6 +428,12 @@ impl fmt::Display for Limit {
 }
 
 impl Verdict {
+    /// The valid verdict whose witness is one order.
+    pub(crate) fn ordered(key: Option<Value>, order: Vec<OpId>) -> Verdict {
+        let orders = vec![Linearization { key, order }];
+        Verdict::Linearizable(Witness { orders })
+    }
+
     /// The `valid` field of `results.json`.
     pub fn valid(&self) -> Validity {
         match self {
@@ -416,11 +445,7 @@ impl Verdict {
 
     /// The exit code of every binary: 0 valid, 1 invalid, 2 unknown.
     pub fn exit_code(&self) -> u8 {
-        match self {
-            Verdict::Linearizable(_) => 0,
-            Verdict::Illegal(_) => 1,
-            Verdict::Unknown(_) => 2,
-        }
+        self.valid().exit_code()
     }
 
     /// The worse of two verdicts: invalid, then unknown, then valid. Two valid verdicts combine their witnesses.
@@ -449,6 +474,17 @@ pub enum Validity {
     Unknown,
 }
 
+impl Validity {
+    /// The exit code of every binary: 0 valid, 1 invalid, 2 unknown.
+    pub fn exit_code(self) -> u8 {
+        match self {
+            Validity::True => 0,
+            Validity::False => 1,
+            Validity::Unknown => 2,
+        }
+    }
+}
+
 impl Serialize for Validity {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -461,28 +497,14 @@ impl Serialize for Validity {
 
 /// Serializes `valid`, followed by the witness, counterexample or limit.
 fn verdict_fields<S: Serializer>(verdict: &Verdict, serializer: S) -> Result<S::Ok, S::Error> {
-    #[derive(Serialize)]
-    struct Fields<'a> {
-        valid: Validity,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        counterexample: Option<&'a Counterexample>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        unknown: Option<&'a Limit>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        witness: Option<&'a Witness>,
-    }
-    let mut fields = Fields {
-        valid: verdict.valid(),
-        counterexample: None,
-        unknown: None,
-        witness: None,
-    };
+    let mut fields = serializer.serialize_map(Some(2))?;
+    fields.serialize_entry("valid", &verdict.valid())?;
     match verdict {
-        Verdict::Linearizable(witness) => fields.witness = Some(witness),
-        Verdict::Illegal(found) => fields.counterexample = Some(found),
-        Verdict::Unknown(limit) => fields.unknown = Some(limit),
+        Verdict::Linearizable(witness) => fields.serialize_entry("witness", witness)?,
+        Verdict::Illegal(found) => fields.serialize_entry("counterexample", found)?,
+        Verdict::Unknown(limit) => fields.serialize_entry("unknown", limit)?,
     }
-    fields.serialize(serializer)
+    fields.end()
 }
 
 pub(crate) fn seconds<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {

@@ -3,7 +3,9 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use super::transaction_options::TransactionOptions;
 use crate::history::{History, Value};
@@ -87,21 +89,7 @@ pub enum CasFail {
 }
 
 /// The built-in models.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    Hash,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    strum::Display,
-    strum::IntoStaticStr,
-    strum::VariantArray,
-)]
+#[derive(Clone, Copy, Debug, Display, PartialEq, Eq, Hash, Serialize, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -152,7 +140,7 @@ pub enum ModelName {
 
 impl ModelName {
     /// Every model, in display order.
-    pub const ALL: &'static [ModelName] = <Self as strum::VariantArray>::VARIANTS;
+    pub const ALL: &'static [ModelName] = Self::VARIANTS;
 
     /// Whether operations are transactions, checked by [`crate::transactions`].
     pub fn is_transactional(self) -> bool {
@@ -203,8 +191,8 @@ impl FromStr for ModelName {
         };
         let found = ModelName::ALL.iter().find(|model| model.as_str() == ours);
         found.copied().ok_or_else(|| {
-            let known: Vec<&str> = ModelName::ALL.iter().map(|model| model.as_str()).collect();
-            format!("unknown model {name:?}; known models: {}", known.join(", "))
+            let known = ModelName::ALL.iter().format(", ");
+            format!("unknown model {name:?}; known models: {known}")
         })
     }
 }

@@ -117,11 +117,7 @@ pub enum Unwritten {
 impl Unwritten {
     /// The setting for this history: the caller's, else the header's, else the default for its format.
     pub(crate) fn of(history: &History, configured: Option<Unwritten>) -> Unwritten {
-        let header = history
-            .header()
-            .other
-            .get("unwritten")
-            .and_then(|name| name.as_str());
+        let header = history.declared("unwritten").and_then(|name| name.as_str());
         configured.unwrap_or(match (header, history.dialect()) {
             (Some("outside"), _) => Unwritten::Outside,
             (Some("garbage"), _) | (_, Form::Ordeal) => Unwritten::Garbage,

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::read::{KeyId, Log, Message, MessageId, Placement, is_assignment, marks, rewinds};
+use super::read::{KeyId, Log, Message, MessageId, Placement, is_assignment, rewinds};
 use crate::history::{OpId, Operation, Outcome, ProcessId};
 use crate::sort::ColdSort;
 
@@ -162,7 +162,8 @@ fn jumps_within<'a>(log: &'a Log<'_>, run: &'a [(KeyId, Sighting)]) -> impl Iter
 }
 
 fn was_rebalanced(log: &Log<'_>, operation: Operation<'_>, key: KeyId) -> bool {
-    let events = marks(operation, "rebalance-log")
+    let events = operation
+        .marks("rebalance-log")
         .filter_map(serde_json::Value::as_array)
         .flatten();
     let mut keys = events.filter_map(|event| event["keys"].as_array()).flatten();

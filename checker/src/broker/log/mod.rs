@@ -24,7 +24,7 @@ use read::{Log, Message, Unpacked};
 pub const RETENTION: &str = "retention";
 
 fn has_retention(history: &History) -> Result<bool, CheckError> {
-    let Some(stated) = history.header().other.get(RETENTION) else {
+    let Some(stated) = history.declared(RETENTION) else {
         return Ok(false);
     };
     stated.as_bool().ok_or_else(|| {

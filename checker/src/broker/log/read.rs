@@ -2,7 +2,7 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::broker::{not_unique, unknown_function, wrong_value};
+use crate::broker::{not_unique, wrong_value};
 use crate::history::{
     Elements, History, HistoryError, OpId, Operation, Outcome, Packed, Packer, Value, Word, by_name,
 };
@@ -89,23 +89,12 @@ fn has_steps(operation: Operation<'_>) -> bool {
     matches!(operation.f(), "send" | "poll" | "txn")
 }
 
-/// The values of the extra field `name` in an operation's invocation and completion.
-pub(super) fn marks<'a>(
-    operation: Operation<'a>,
-    name: &'a str,
-) -> impl Iterator<Item = &'a serde_json::Value> {
-    let events = [operation.invoked_index()]
-        .into_iter()
-        .chain(operation.completed_index());
-    events.filter_map(move |index| operation.history.other.get(&index)?.get(name))
-}
-
 pub(super) fn is_assignment(operation: Operation<'_>) -> bool {
     matches!(operation.f(), "assign" | "subscribe")
 }
 
 pub(super) fn rewinds(operation: Operation<'_>) -> bool {
-    is_assignment(operation) && marks(operation, "seek-to-beginning?").any(|mark| *mark == true)
+    is_assignment(operation) && operation.marks("seek-to-beginning?").any(|mark| *mark == true)
 }
 
 impl Unpacked {
@@ -171,7 +160,7 @@ impl<'h> Log<'h> {
                     .ok_or_else(|| wrong_value(operation, STEPS))?;
                 log.link(operation)?;
             } else if !LOG_FUNCTIONS.contains(&operation.f()) {
-                return Err(unknown_function(operation, ModelName::KafkaLog, &LOG_FUNCTIONS));
+                return Err(operation.unknown_function(ModelName::KafkaLog, &LOG_FUNCTIONS.join(", ")));
             } else if is_assignment(operation) && operation.input().as_list().is_none() {
                 return Err(wrong_value(operation, "a list of keys"));
             }
@@ -203,7 +192,7 @@ impl<'h> Log<'h> {
     /// The keys of an `assign` or `subscribe`.
     pub(super) fn assigned_keys(&self, operation: Operation<'_>) -> FxHashSet<KeyId> {
         let input = operation.input();
-        let names = input.as_list().unwrap_or_default().iter();
+        let names = input.items().iter();
         names.filter_map(|name| self.key_named(name.clone())).collect()
     }
 
@@ -221,8 +210,9 @@ impl<'h> Log<'h> {
 
     /// Whether `first` completed before `second` was invoked.
     pub(super) fn precedes(&self, first: OpId, second: OpId) -> bool {
-        let record = |op| self.history.operation(op).record();
-        record(first).completed < record(second).invoked
+        self.history
+            .operation(first)
+            .precedes(self.history.operation(second))
     }
 
     /// The number of a key. 7 and "7" are one key, because the keys of a JSON object are strings.

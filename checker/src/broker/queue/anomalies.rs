@@ -1,6 +1,6 @@
 //! Finds the anomalies of a queue, one function each. There is at most one case of an anomaly for each message.
 
-use super::messages::{Message, Queue, Queues, end, start};
+use super::messages::{Message, Queue, Queues};
 use crate::history::{NEVER, Operation, Outcome};
 use crate::sort::ColdSort;
 
@@ -65,12 +65,12 @@ pub(super) fn lost<'a>(queues: &'a Queues<'a>) -> (Vec<Case<'a>>, Vec<&'a Messag
             let Some(last_seen) = confirmed
                 .iter()
                 .chain(&message.deliveries)
-                .map(|&op| end(op))
+                .map(|&op| op.end())
                 .max()
             else {
                 continue;
             };
-            match queue.last_drain.filter(|&drain| last_seen < start(drain)) {
+            match queue.last_drain.filter(|&drain| last_seen < drain.start()) {
                 Some(drain) => missing.push(Case {
                     queue,
                     message,
@@ -99,7 +99,7 @@ pub(super) fn unexpected<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
     each(queues, |message| {
         let delivery = message.first_completed_delivery()?;
         let explains =
-            |publish: Operation<'_>| publish.outcome() != Outcome::Fail && start(publish) < end(delivery);
+            |publish: Operation<'_>| publish.outcome() != Outcome::Fail && publish.start() < delivery.end();
         (!message.publish.is_some_and(explains)).then_some(Evidence::Unexpected { delivery })
     })
 }
@@ -107,12 +107,12 @@ pub(super) fn unexpected<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
 /// Messages that were delivered to an operation that began after the broker had confirmed their acknowledgement.
 pub(super) fn redelivered_after_ack<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
     each(queues, |message| {
-        let ack = message.acks.iter().copied().min_by_key(|&ack| end(ack))?;
+        let ack = message.acks.iter().copied().min_by_key(|&ack| ack.end())?;
         let delivery = message
             .deliveries
             .iter()
             .copied()
-            .find(|&op| end(ack) < start(op))?;
+            .find(|&op| ack.end() < op.start())?;
         Some(Evidence::AfterAck { ack, delivery })
     })
 }
@@ -127,13 +127,13 @@ pub(super) fn duplicated<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
             let next = deliveries[at + 1..]
                 .iter()
                 .find(own)
-                .map_or(NEVER, |&next| start(next));
+                .map_or(NEVER, |&next| next.start());
             let mut confirmed = message
                 .acks
                 .iter()
                 .filter(own)
                 .filter(|ack| ack.outcome() == Outcome::Ok);
-            confirmed.any(|&ack| (start(deliveries[at])..next).contains(&start(ack)))
+            confirmed.any(|&ack| (deliveries[at].start()..next).contains(&ack.start()))
         };
         let mut consumed = (0..deliveries.len()).filter(|&at| match deliveries[at] {
             drain if is_drain(drain) => drain.outcome() == Outcome::Ok,
@@ -167,10 +167,10 @@ pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>, may_redeliver: bool) -> V
             .collect();
         // A receive excuses a message only if it was invoked before the overtaking delivery completed. Taking the
         // messages in order of that deadline excuses as many as possible.
-        overtaken.cold_sort_by_key(|&(_, (_, delivery))| end(delivery));
+        overtaken.cold_sort_by_key(|&(_, (_, delivery))| delivery.end());
         let mut excuses = queue.blind_receives.iter().peekable();
         for (message, (by, delivery)) in overtaken {
-            let is_in_time = |invoked: u32| invoked < end(delivery);
+            let is_in_time = |invoked: u32| invoked < delivery.end();
             let is_excused = queue.blind_drain.is_some_and(is_in_time)
                 || excuses.next_if(|&&invoked| is_in_time(invoked)).is_some();
             if !(may_redeliver && is_excused) {
@@ -194,7 +194,7 @@ type Overtaker<'a> = Option<(&'a Message<'a>, Operation<'a>)>;
 fn overtaken_between_operations<'a>(queue: &'a Queue<'a>) -> Vec<Overtaker<'a>> {
     let delivered = queue.messages.iter().filter_map(|message| {
         Some((
-            start(message.publish?),
+            message.publish?.start(),
             message,
             message.first_completed_delivery()?,
         ))
@@ -204,15 +204,15 @@ fn overtaken_between_operations<'a>(queue: &'a Queue<'a>) -> Vec<Overtaker<'a>> 
     // Suffix minimum: each entry gets the earliest delivery among its own message and all those published later.
     for at in (1..earliest.len()).rev() {
         let (_, message, delivery) = earliest[at];
-        if end(delivery) < end(earliest[at - 1].2) {
+        if delivery.end() < earliest[at - 1].2.end() {
             earliest[at - 1] = (earliest[at - 1].0, message, delivery);
         }
     }
     let overtaker = |message: &Message<'_>| {
-        let (confirmed, first) = (end(message.confirmed()?), *message.deliveries.first()?);
+        let (confirmed, first) = (message.confirmed()?.end(), *message.deliveries.first()?);
         let &(_, by, delivery) =
             earliest.get(earliest.partition_point(|&(published, ..)| published < confirmed))?;
-        (end(delivery) < start(first)).then_some((by, delivery))
+        (delivery.end() < first.start()).then_some((by, delivery))
     };
     queue.messages.iter().map(overtaker).collect()
 }
@@ -227,14 +227,14 @@ fn overtake_within_drains<'a>(queue: &'a Queue<'a>, overtaken: &mut [Overtaker<'
             let message = &queue.messages[number];
             let is_first = !std::mem::replace(&mut is_listed[number], true)
                 && (message.deliveries.iter())
-                    .all(|&other| other.id() == drain.id() || end(drain) < start(other));
+                    .all(|&other| other.id() == drain.id() || drain.end() < other.start());
             if let (Some((published, by)), Some(own)) = (latest, message.confirmed())
                 && is_first
-                && end(own) < published
+                && own.end() < published
             {
                 overtaken[number].get_or_insert((by, drain));
             }
-            if let Some(published) = message.publish.map(start)
+            if let Some(published) = message.publish.map(Operation::start)
                 && latest.is_none_or(|(before, _)| before < published)
             {
                 latest = Some((published, message));
@@ -252,6 +252,6 @@ impl<'a> Message<'a> {
         self.deliveries
             .iter()
             .copied()
-            .min_by_key(|&delivery| end(delivery))
+            .min_by_key(|&delivery| delivery.end())
     }
 }

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::broker::{not_unique, unknown_function, wrong_value};
+use crate::broker::{not_unique, wrong_value};
 use crate::history::{History, HistoryError, Numbers, Operation, Outcome, Value};
 use crate::model::QUEUE_FUNCTIONS;
 use crate::verdict::ModelName;
@@ -38,16 +38,6 @@ pub(super) struct Message<'h> {
     pub(super) acks: Vec<Operation<'h>>,
 }
 
-/// The position of an operation's invocation among all events.
-pub(super) fn start(operation: Operation<'_>) -> u32 {
-    operation.record().invoked
-}
-
-/// The position of an operation's completion among all events. For an indeterminate operation it is after them all.
-pub(super) fn end(operation: Operation<'_>) -> u32 {
-    operation.record().completed
-}
-
 impl Message<'_> {
     pub(super) fn outcome(&self) -> Option<Outcome> {
         self.publish.map(Operation::outcome)
@@ -60,9 +50,9 @@ impl<'h> Queue<'h> {
         let publishes = self.messages.iter().filter_map(|message| message.publish);
         let last = publishes
             .filter(|publish| publish.outcome() == Outcome::Ok)
-            .map(end)
+            .map(Operation::end)
             .max();
-        last.is_none_or(|last| self.last_drain.is_some_and(|drain| last < start(drain)))
+        last.is_none_or(|last| self.last_drain.is_some_and(|drain| last < drain.start()))
     }
 
     fn number(&mut self, value: Value) -> usize {
@@ -99,20 +89,14 @@ impl<'h> Queue<'h> {
                 let number = self.number(operation.input());
                 self.messages[number].acks.push(operation);
             }
-            ("receive", Outcome::Info) => self.blind_receives.push(start(operation)),
+            ("receive", Outcome::Info) => self.blind_receives.push(operation.start()),
             ("receive", Outcome::Ok) => {
                 if let Some(value) = Some(operation.output()).filter(|value| !value.is_nil()) {
                     self.deliver(value, operation);
                 }
             }
             ("drain", _) => self.add_drain(operation)?,
-            _ => {
-                return Err(unknown_function(
-                    operation,
-                    ModelName::BrokerQueue,
-                    &QUEUE_FUNCTIONS,
-                ));
-            }
+            _ => return Err(operation.unknown_function(ModelName::BrokerQueue, &QUEUE_FUNCTIONS.join(", "))),
         }
         Ok(())
     }
@@ -127,7 +111,7 @@ impl<'h> Queue<'h> {
                     .collect();
                 self.drains.push((drain, numbers));
             }
-            Value::Nil if !is_complete => self.blind_drain = self.blind_drain.or(Some(start(drain))),
+            Value::Nil if !is_complete => self.blind_drain = self.blind_drain.or(Some(drain.start())),
             _ => return Err(wrong_value(drain, "no argument and returns a list of messages")),
         }
         if is_complete {
@@ -140,7 +124,7 @@ impl<'h> Queue<'h> {
 impl<'h> Queues<'h> {
     pub(super) fn read(history: &'h History) -> Result<Queues<'h>, HistoryError> {
         let mut operations: Vec<Operation<'h>> = history.operations().collect();
-        operations.sort_by_key(|&operation| start(operation));
+        operations.sort_by_key(|&operation| operation.start());
         let (mut all, mut numbers) = (Vec::new(), Numbers::default());
         for operation in operations {
             let number = numbers.of(operation.key_word()) as usize;

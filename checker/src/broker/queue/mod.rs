@@ -82,7 +82,7 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, CheckError> {
 }
 
 fn promise_of(history: &History) -> Result<QueuePromise, CheckError> {
-    let Some(stated) = history.header().other.get(QueuePromise::HEADER_FIELD) else {
+    let Some(stated) = history.declared(QueuePromise::HEADER_FIELD) else {
         return Ok(QueuePromise::default());
     };
     let text = stated.as_str().map_or_else(|| stated.to_string(), str::to_owned);

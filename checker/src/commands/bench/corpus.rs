@@ -37,15 +37,8 @@ pub(super) fn convert(from: &Path, to: &Path) -> io::Result<()> {
 /// Combines measurements: sums the times and takes the highest peak memory. For a valid history, the time to
 /// explain is the time to the verdict.
 pub(super) fn sum(measures: &[Measured]) -> Measured {
-    let legal = measures
-        .iter()
-        .filter(|measured| measured.verdict == "legal")
-        .count();
-    let unknown = measures
-        .iter()
-        .filter(|measured| measured.verdict == "unknown")
-        .count();
-    let verdict = match (legal, unknown) {
+    let count = |verdict| measures.iter().filter(|it| it.verdict == verdict).count();
+    let verdict = match (count("legal"), count("unknown")) {
         (_, 1..) => "unknown".to_owned(),
         (legal, 0) if legal == measures.len() => "legal".to_owned(),
         (legal, 0) => format!("{} bad", measures.len() - legal),

@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 
 use checker::generate::Simulation;
 use checker::history::{History, Writer};
-use checker::{CheckOptions, Explain, Monitor, ReadOptions, Verdict, check};
+use checker::{CheckOptions, Explain, ReadOptions, Verdict, check};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike};
 use serde::{Deserialize, Serialize};
+
+use crate::commands::output::verdict_word;
 
 /// The cost of one run. Times are in seconds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -92,7 +94,7 @@ pub(super) fn here(file: &Path, time: Duration, memory: u64) -> io::Result<()> {
         Verdict::Linearizable(_) | Verdict::Unknown(_) => None,
     };
     let measured = Measured {
-        verdict: word(&verdict),
+        verdict: verdict_word(verdict.valid()).to_owned(),
         load,
         wall: wall / times,
         processor: used.processor / times,
@@ -106,32 +108,10 @@ pub(super) fn here(file: &Path, time: Duration, memory: u64) -> io::Result<()> {
 /// A check shorter than this many seconds is repeated until the total reaches it, and the mean is reported.
 const ENOUGH: f64 = 0.1;
 
-/// Checks a history streamed from standard input, and prints the outcome as a line of JSON.
-pub(super) fn streamed_here(time: Duration, memory: u64) -> io::Result<()> {
-    let options = CheckOptions {
-        time_limit: Some(time),
-        memory_limit: Some(memory),
-        ..CheckOptions::default()
-    };
-    let began = Instant::now();
-    let analysis = Monitor::stream(io::stdin(), None, |_| Ok(options)).map_err(io::Error::other)?;
-    let used = Used::so_far();
-    let measured = Measured {
-        verdict: word(&analysis.verdict),
-        load: 0.0,
-        wall: began.elapsed().as_secs_f64(),
-        processor: used.processor,
-        user: used.user,
-        peak: peak_memory(),
-        explained: None,
-    };
-    writeln!(io::stdout(), "{}", serde_json::to_string(&measured)?)
-}
-
 /// Streams a simulation to a child process that checks it online. Neither process holds the whole history.
 pub(super) fn streamed_apart(simulation: &Simulation, time: Duration, memory: u64) -> io::Result<Measured> {
-    let mut command = Command::new(std::env::current_exe()?);
-    limited(command.args(["bench", "--streamed"]), time, memory);
+    let checker = std::env::current_exe()?;
+    let mut command = timer(&checker, Path::new("-"), time, memory)?;
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let input = child.stdin.take().expect("it was asked for");
     let fed = feed(simulation, BufWriter::with_capacity(1 << 20, input));
@@ -159,15 +139,6 @@ pub(super) fn feed<W: Write>(simulation: &Simulation, into: W) -> io::Result<()>
     writer.into_inner()?.flush()
 }
 
-fn word(verdict: &Verdict) -> String {
-    let word = match verdict {
-        Verdict::Linearizable(_) => "legal",
-        Verdict::Unknown(_) => "unknown",
-        Verdict::Illegal(_) => "illegal",
-    };
-    word.to_owned()
-}
-
 /// Runs the measurement in a child process, so that the peak memory reflects only this history.
 pub(super) fn apart(checker: &Path, file: &Path, time: Duration, memory: u64) -> io::Result<Measured> {
     read_measured(limited(
@@ -185,19 +156,30 @@ pub(super) fn command_apart(
     time: Duration,
     memory: u64,
 ) -> io::Result<Measured> {
+    read_measured(&mut timer(checker, file, time, memory)?)
+}
+
+/// The intermediate process, which runs [`command_here`].
+fn timer(checker: &Path, file: &Path, time: Duration, memory: u64) -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
-    command
-        .args(["bench", "--command"])
-        .arg(checker)
-        .arg("--one")
-        .arg(file);
-    read_measured(limited(&mut command, time, memory))
+    limited(
+        command
+            .args(["bench", "--command"])
+            .arg(checker)
+            .arg("--one")
+            .arg(file),
+        time,
+        memory,
+    );
+    Ok(command)
 }
 
 /// Runs `CHECKER check FILE` as this process's only child, and prints the outcome as a line of JSON.
 pub(super) fn command_here(checker: &Path, file: &Path, time: Duration, memory: u64) -> io::Result<()> {
     let mut command = Command::new(checker);
     limited(command.arg("check").arg(file), time, memory);
+    // Standard input brings a history that is too long to be loaded.
+    command.args((file == "-").then_some("--stream"));
     let began = Instant::now();
     let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
     let status = status.map_err(|error| io::Error::other(format!("{}: {error}", checker.display())))?;
@@ -219,7 +201,7 @@ pub(super) fn command_here(checker: &Path, file: &Path, time: Duration, memory: 
         processor: used.processor,
         user: used.user,
         // macOS counts in bytes, and Linux in kibibytes.
-        peak: usage.max_rss() as u64 * if cfg!(target_os = "macos") { 1 } else { 1024 },
+        peak: usage.max_rss() as u64 * 1024,
         explained: None,
     };
     writeln!(io::stdout(), "{}", serde_json::to_string(&measured)?)

@@ -67,16 +67,12 @@ pub(crate) struct Bench {
     /// With --one, benchmark `CHECKER check` on that history instead.
     #[arg(long, value_name = "CHECKER", requires = "one", hide = true)]
     command: Option<PathBuf>,
-    /// Benchmark a history streamed from standard input and print the result.
-    #[arg(long, hide = true)]
-    streamed: bool,
 }
 
 impl Bench {
     pub(crate) fn run(&self) -> u8 {
         let (time, memory) = self.limits();
         let done = match (&self.one, &self.command, &self.plot) {
-            _ if self.streamed => measure::streamed_here(time, memory),
             (Some(file), Some(checker), _) => measure::command_here(checker, file, time, memory),
             (Some(file), None, _) => measure::here(file, time, memory),
             (None, _, Some(file)) => self.plot(file),
@@ -183,44 +179,33 @@ impl Bench {
         for power in 3..=self.longest {
             let operations = 10u64.pow(power);
             let simulation = of_length(operations);
-            if power >= self.stream_from {
+            let streamed = power >= self.stream_from;
+            let measured = if streamed {
                 let (time, memory) = self.limits();
-                let repeat = || measure::streamed_apart(&simulation, time, memory);
-                let measured = fastest(self.repeat, repeat)?;
-                writeln!(
-                    io::stdout(),
-                    "{operations:>12} operations: {:>8}, streamed {:>12}, CPU {:>12}, {:>6.0} \
-                     ns/operation, peak {}",
-                    measured.verdict,
-                    millis(measured.wall),
-                    millis(measured.processor),
-                    measured.wall * 1e9 / operations as f64,
-                    megabytes(measured.peak)
-                )?;
-                points.push(Point {
-                    operations,
-                    measured,
-                    streamed: true,
-                });
-                continue;
-            }
-            let file = folder.write(&format!("{operations} operations"), &simulation)?;
-            let measured = self.measure(&file)?;
+                fastest(self.repeat, || measure::streamed_apart(&simulation, time, memory))?
+            } else {
+                let file = folder.write(&format!("{operations} operations"), &simulation)?;
+                let measured = self.measure(&file)?;
+                folder.discard(&file)?;
+                measured
+            };
+            let wall = millis(measured.wall);
+            let times = match streamed {
+                true => format!("streamed {wall:>12}, CPU {:>12}", millis(measured.processor)),
+                false => format!("load {:>12}, check {wall:>12}", millis(measured.load)),
+            };
             writeln!(
                 io::stdout(),
-                "{operations:>12} operations: {:>8}, load {:>12}, check {:>12}, {:>6.0} ns/operation, peak {}",
+                "{operations:>12} operations: {:>8}, {times}, {:>6.0} ns/operation, peak {}",
                 measured.verdict,
-                millis(measured.load),
-                millis(measured.wall),
                 (measured.load + measured.wall) * 1e9 / operations as f64,
                 megabytes(measured.peak)
             )?;
             points.push(Point {
                 operations,
                 measured,
-                streamed: false,
+                streamed,
             });
-            folder.discard(&file)?;
         }
         plot::draw(into, &points)
     }

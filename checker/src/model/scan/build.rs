@@ -162,7 +162,7 @@ fn key_writes(history: &History, steps: &Steps<'_>) -> Vec<KeyWrite> {
             Step::Read(value) if value.is_nil() => continue,
             Step::Write(_) | Step::Delete | Step::Exists(false) => continue,
             Step::Differs(_) | Step::Expects(_) => NEVER,
-            Step::Read(_) | Step::Exists(true) | Step::Scan(_) => history.operation(op).record().completed,
+            Step::Read(_) | Step::Exists(true) | Step::Scan(_) => history.operation(op).end(),
         };
         for key in keys_of(steps, key, step) {
             found_by[key as usize] = Some(found_by[key as usize].unwrap_or(NEVER).min(until));
@@ -378,7 +378,7 @@ impl<'a> Builder<'a> {
         let Some(needed) = &self.needed else {
             return range.collect();
         };
-        let completed = self.history.operation(self.op).record().completed;
+        let completed = self.history.operation(self.op).end();
         let mut keys = Vec::from_iter(self.live.among(range.clone(), completed));
         keys.extend(needed.iter().filter(|key| range.contains(key)));
         keys.sort_unstable();
@@ -394,7 +394,7 @@ impl<'a> Builder<'a> {
                 key,
                 sentence: format!(
                     "T{} (line {}) {did}",
-                    self.op.0,
+                    self.op,
                     self.history.operation(self.op).line()
                 ),
                 operations: writer.into_iter().chain([self.op]).collect(),
@@ -457,8 +457,8 @@ impl<'a> Builder<'a> {
         self.groups[group as usize].push(Part {
             op: self.op,
             process: operation.process().0,
-            invoked: operation.record().invoked,
-            completed: operation.record().completed,
+            invoked: operation.start(),
+            completed: operation.end(),
             accesses: [start as u32, (start + reads.len()) as u32, all.len() as u32],
         });
     }
@@ -490,12 +490,12 @@ impl<'a> Builder<'a> {
                 Some(op) if self.history.operation(op).outcome() == Outcome::Fail => (
                     Anomaly::FailedWriteVisible,
                     AnomalyKind::G1a,
-                    format!("the failed T{} wrote", op.0),
+                    format!("the failed T{op} wrote"),
                 ),
                 Some(op) => (
                     Anomaly::Isolation(AnomalyKind::G1b),
                     AnomalyKind::G1b,
-                    format!("T{} wrote and then replaced", op.0),
+                    format!("T{op} wrote and then replaced"),
                 ),
             };
             self.op = self.built.part(part).op;

@@ -34,11 +34,7 @@ pub(super) fn is_needed(history: &History) -> bool {
         .flat_map(crate::history::Elements::iter)
         .filter_map(|step| steps::fields(step)[0]?.as_str());
     history.functions.iter().any(|f| is_scan(f))
-        || history
-            .header()
-            .other
-            .get(DELETE_RESULTS)
-            .is_some_and(|it| *it == true)
+        || history.declares(DELETE_RESULTS)
         || history.knows("txn")
             && ["delete", "scan", "range"]
                 .into_iter()

@@ -38,11 +38,7 @@ pub(super) struct Steps<'a> {
 impl<'a> Steps<'a> {
     /// Parses the steps of every operation. `packed` must be the result of [`pack`] for the same history.
     pub(super) fn of(history: &History, packed: &'a Packer) -> Result<Steps<'a>, HistoryError> {
-        let checks_deletes = history
-            .header()
-            .other
-            .get(DELETE_RESULTS)
-            .is_some_and(|it| *it == true);
+        let checks_deletes = history.declares(DELETE_RESULTS);
         let mut values = packed.elements(3 * history.len()).iter();
         let (mut all, mut numbers) = (Vec::with_capacity(history.len()), FxHashMap::default());
         for operation in history.operations() {
@@ -53,7 +49,7 @@ impl<'a> Steps<'a> {
                 }
                 all.push((operation.id(), key, step));
             });
-            parsed.map_err(|flaw| history.malformed(operation.id(), flaw))?;
+            parsed.map_err(|flaw| operation.malformed(flaw))?;
         }
         let mut keys: Vec<Packed<'_>> = numbers.keys().copied().collect();
         keys.sort_by_cached_key(|key| key.to_value());

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools;
+
 use crate::history::{Amount, History, OpId, Operation, Outcome, Value, by_name};
 use crate::sort::ColdSort;
 
@@ -17,17 +19,16 @@ pub(super) fn agree(
     balance: &dyn Fn(OpId, &Value) -> Option<Amount>,
 ) -> bool {
     // Skip histories that record only reads, and those with several banks.
-    let mut keys = history.operations().map(Operation::key);
-    let first = keys.next();
-    if keys.any(|key| Some(key) != first) || history.operations().all(|operation| operation.f() != "transfer")
+    if !history.operations().map(Operation::key).all_equal()
+        || history.operations().all(|operation| operation.f() != "transfer")
     {
         return true;
     }
     let mut moments: Vec<(u32, OpId)> = Vec::new();
     for operation in history.operations().filter(|op| op.outcome() != Outcome::Fail) {
-        moments.push((operation.record().invoked, operation.id()));
+        moments.push((operation.start(), operation.id()));
         if operation.outcome() == Outcome::Ok {
-            moments.push((operation.record().completed, operation.id()));
+            moments.push((operation.end(), operation.id()));
         }
     }
     moments.cold_sort();
@@ -36,7 +37,7 @@ pub(super) fn agree(
     let mut at_first: BTreeMap<OpId, [Amount; 2]> = BTreeMap::new();
     let (mut least, mut most) = (lowest, None::<Amount>);
     for (moment, id) in moments {
-        let begins = history.operation(id).record().invoked == moment;
+        let begins = history.operation(id).start() == moment;
         match moved(history, id, account) {
             Moved::Nothing if begins => drop(at_first.insert(id, surely)),
             Moved::Nothing => {
@@ -73,23 +74,17 @@ fn moved(history: &History, id: OpId, account: &Value) -> Moved {
     match operation.f() {
         "txn" => {
             let f = |step: &Value| step.as_list()?.first()?.as_str().map(|f| f == "r");
-            let steps = input.as_list().unwrap_or_default();
+            let steps = input.items();
             match steps.iter().all(|step| f(step) == Some(true)) {
                 true => Moved::Nothing,
                 false => Moved::Unknown,
             }
         }
         "transfer" => {
-            let fields: BTreeMap<&str, &Value> = input
-                .as_map()
-                .unwrap_or_default()
-                .iter()
-                .filter_map(|(field, value)| Some((field.as_str()?, value)))
-                .collect();
-            let (Some(from), Some(to)) = (fields.get("from"), fields.get("to")) else {
+            let (Some(from), Some(to)) = (input.field("from"), input.field("to")) else {
                 return Moved::Unknown;
             };
-            let Some(amount) = fields.get("amount").and_then(|amount| Amount::of(amount)) else {
+            let Some(amount) = input.field("amount").and_then(Amount::of) else {
                 return Moved::Unknown;
             };
             let here = |end: &Value| by_name(end.clone()) == *account;

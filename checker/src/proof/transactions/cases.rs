@@ -1,14 +1,15 @@
 //! Verifies one case of an anomaly from the transactions that it names.
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use super::edges::kind_of;
 use super::facts::Facts;
+use super::facts::Step;
 use crate::history::{OpId, Outcome, Value};
-use crate::proof::counterexample::compare;
+use crate::proof::counterexample::named_operation;
 use crate::proof::outcome::Fault;
-use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape, Unwritten};
 
 /// One case of an anomaly, as reported in the results.
@@ -35,13 +36,7 @@ impl<'a> ClaimedCase<'a> {
             .ok_or_else(|| Fault::new(format!("{place}.{listed}"), "is not a list"))?;
         let mut named = Vec::new();
         for (number, entry) in transactions.iter().enumerate() {
-            let place = |field: &str| format!("{place}.{listed}[{number}].{field}");
-            let op = operation(&entry["id"], history.len())
-                .ok_or_else(|| Fault::new(place("id"), "the history has no such operation"))?;
-            compare(entry, history.operation(op), |field, problem| {
-                Fault::at(history, op, place(field), problem)
-            })?;
-            named.push(op);
+            named.push(named_operation(entry, &format!("{place}.{listed}[{number}]"), history)?.id());
         }
         let cycle = match &case["cycle"] {
             Json::Null => &[],
@@ -57,8 +52,14 @@ impl<'a> ClaimedCase<'a> {
         })
     }
 
-    fn fault(&self, problem: impl Into<String>) -> Fault {
+    pub(super) fn fault(&self, problem: impl Into<String>) -> Fault {
         Fault::new(self.place.clone(), problem)
+    }
+
+    /// Fails unless the case's operations were found to show its anomaly.
+    pub(super) fn confirm(&self, holds: bool) -> Result<(), Fault> {
+        let problem = || format!("these operations do not show the anomaly {}", self.kind);
+        holds.then_some(()).ok_or_else(|| self.fault(problem()))
     }
 
     /// The key of the case.
@@ -83,7 +84,10 @@ pub(super) fn check(claimed: &ClaimedCase<'_>, facts: &Facts<'_>) -> Result<(), 
     let holds = match claimed.kind {
         AnomalyKind::GarbageRead => any(named, |id| garbage(facts, id, key)),
         AnomalyKind::DuplicateElements => any(named, |id| {
-            facts.lists && facts.reads(id, key).any(|(_, read)| twice(facts.shown(read)))
+            facts.lists
+                && facts
+                    .reads(id, key)
+                    .any(|(_, read)| !facts.shown(read).iter().all_unique())
         }),
         AnomalyKind::IncompatibleOrder => {
             any(named, |one| any(named, |two| incompatible(facts, one, two, key)))
@@ -104,17 +108,13 @@ pub(super) fn check(claimed: &ClaimedCase<'_>, facts: &Facts<'_>) -> Result<(), 
         AnomalyKind::CyclicVersions => cyclic_versions(facts, named, key),
         _ => return Err(claimed.fault(format!("{} is not an anomaly of this model", claimed.kind))),
     };
-    match holds {
-        true => Ok(()),
-        false => {
-            let names: Vec<String> = named.iter().map(|id| format!("T{}", id.0)).collect();
-            Err(claimed.fault(format!(
-                "what {} did to key {key} does not show the anomaly {}",
-                names.join(", "),
-                claimed.kind
-            )))
-        }
+    if holds {
+        return Ok(());
     }
+    let (names, kind) = (named.iter().map(|id| format!("T{id}")).join(", "), claimed.kind);
+    Err(claimed.fault(format!(
+        "what {names} did to key {key} does not show the anomaly {kind}"
+    )))
 }
 
 fn any(ids: &[OpId], holds: impl Fn(OpId) -> bool) -> bool {
@@ -143,8 +143,8 @@ fn cycle(claimed: &ClaimedCase<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
             .ok_or_else(|| Fault::new(place("relation"), "is not one of ww, wr, rw, process, realtime"))?;
         let rests = facts.precedes(from, to, relation).ok_or_else(|| {
             let problem = format!(
-                "nothing in the history implies this edge: {} T{} before T{}",
-                edge["relation"], from.0, to.0
+                "nothing in the history implies this edge: {} T{from} before T{to}",
+                edge["relation"]
             );
             Fault::at(
                 facts.history,
@@ -218,12 +218,6 @@ fn garbage(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
                 .iter()
                 .any(|value| facts.writer(key, value).is_none() && (facts.lists || *value != facts.init))
         })
-}
-
-fn twice(elements: &[Value]) -> bool {
-    let mut sorted: Vec<&Value> = elements.iter().collect();
-    sorted.cold_sort();
-    sorted.windows(2).any(|pair| pair[0] == pair[1])
 }
 
 /// Whether the two transactions read lists of which neither is a prefix of the other.
@@ -310,12 +304,10 @@ fn unrepeated(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
         None => facts.predates(key, value),
     };
     let of_key = transaction.steps.iter().filter(|step| step.key == *key);
-    let steps: Vec<_> = of_key.collect();
-    let differ = |pair: &[&_]| {
-        let [one, two]: [&super::facts::Step; 2] = [pair[0], pair[1]];
+    let differ = |(one, two): (&Step, &Step)| {
         !one.writes && !two.writes && one.value != two.value && foreign(&one.value) && foreign(&two.value)
     };
-    !facts.lists && transaction.outcome == Outcome::Ok && steps.windows(2).any(differ)
+    !facts.lists && transaction.outcome == Outcome::Ok && of_key.tuple_windows().any(differ)
 }
 
 /// Whether `reader` saw two appends of one named transaction in reverse order.
@@ -334,14 +326,8 @@ fn reversed(facts: &Facts<'_>, reader: OpId, key: &Value, named: &[OpId]) -> boo
 /// Whether there are at least two named transactions, and all read the same version of `key` and then wrote
 /// it.
 fn lost_update(facts: &Facts<'_>, named: &[OpId], key: &Value) -> bool {
-    let mut ids = named.to_vec();
-    ids.cold_sort();
-    ids.dedup();
-    let read: Vec<Option<&Value>> = ids.iter().map(|&id| facts.updated(id, key)).collect();
-    ids.len() > 1
-        && read
-            .iter()
-            .all(|version| version.is_some() && *version == read[0])
+    let mut read = named.iter().map(|&id| facts.updated(id, key));
+    !named.iter().all_equal() && matches!(read.all_equal_value(), Ok(Some(_)))
 }
 
 /// Whether these transactions imply a cycle in the register's version order, assuming that the key is

@@ -1,5 +1,6 @@
 //! A second, simple reader of transactions, for proofs.
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 
 use crate::history::{History, NEVER, OpId, Outcome, Value};
@@ -88,8 +89,8 @@ impl<'a> Facts<'a> {
             facts.all.push(Transaction {
                 process: operation.process().0,
                 outcome: operation.outcome(),
-                invoked: operation.record().invoked,
-                completed: operation.record().completed,
+                invoked: operation.start(),
+                completed: operation.end(),
                 steps,
             });
         }
@@ -188,7 +189,7 @@ impl<'a> Facts<'a> {
     /// The values that a read showed: the elements of a list, or the one value of a register.
     pub(super) fn shown<'v>(&self, read: &'v Value) -> &'v [Value] {
         match self.lists {
-            true => read.as_list().unwrap_or_default(),
+            true => read.items(),
             false => std::slice::from_ref(read),
         }
     }
@@ -223,8 +224,7 @@ impl<'a> Facts<'a> {
             };
             (self.predates(key, value) && counts()).then_some(value)
         });
-        let first = values.next()?;
-        values.all(|value| value == first).then_some(first)
+        values.all_equal_value().ok()
     }
 
     fn prefill(&mut self) {

@@ -28,6 +28,7 @@ mod watch;
 
 use std::cell::OnceCell;
 
+use itertools::Itertools;
 use serde_json::Value as Json;
 
 use super::claim::{Claim, ClaimedVerdict};
@@ -42,7 +43,7 @@ use crate::verdict::{
     AnomalyKind, Asked, CheckOptions, ConsistencyModel, Evidence, ModelName, OwnAppends, TransactionOptions,
     Visibility, boundary,
 };
-use cases::{ClaimedCase, operation};
+use cases::ClaimedCase;
 use facts::Facts;
 use monotonic::Numbers;
 use watch::Streams;
@@ -144,11 +145,7 @@ fn by_commit_order(is_complete: bool, models: &str) -> Proof {
 }
 
 fn holds(shown: String) -> Proof {
-    Proof::Holds {
-        question: Asked::Transactions,
-        shown,
-        notes: Vec::new(),
-    }
+    Proof::holds(Asked::Transactions, shown)
 }
 
 /// The consistency models that the results name, or a run's defaults if they name none.
@@ -379,10 +376,9 @@ impl<'a> Question<'a> {
                     .and_then(|changes| Ok((changes, streams.verify_orders()?)))
                 {
                     Ok((_, false)) => {
-                        return Ok(Proof::Undecided(
-                            "watches and revisions agree, but there are too many possible orders to search"
-                                .to_owned(),
-                        ));
+                        let why =
+                            "watches and revisions agree, but there are too many possible orders to search";
+                        return Ok(Proof::Undecided(why.to_owned()));
                     }
                     verified => Some((verified.map(|(changes, _)| changes), "changes reported")),
                 }
@@ -406,19 +402,14 @@ impl<'a> Question<'a> {
                 "valid: {count} {what}, none of which shows an anomaly"
             )));
         }
-        let Some(listed) = witness.and_then(|witness| witness["order"].as_array()) else {
+        let Some(listed) = witness.map(|it| &it["order"]).filter(|it| it.is_array()) else {
             return Ok(Proof::Undecided(format!(
                 "the results contain no order of the transactions; they claim only that no anomaly \
                  forbidden by {} was found",
                 self.names(),
             )));
         };
-        let mut order = Vec::with_capacity(listed.len());
-        for (at, id) in listed.iter().enumerate() {
-            let id = operation(id, self.history.len());
-            let place = format!("witness.order[{at}]");
-            order.push(id.ok_or_else(|| Fault::new(place, "the history has no such operation"))?);
-        }
+        let order = operations(listed, "witness.order", self.history)?;
         let models = &self.options.consistency_models;
         let snapshots = match witness.and_then(|witness| witness.get("snapshots")) {
             Some(claimed) => claimed
@@ -428,7 +419,7 @@ impl<'a> Question<'a> {
         };
         // If the results do not say what the order respects, require what the requested models need.
         let respects = match witness.and_then(|witness| witness.get("respects")) {
-            Some(claimed) => [Evidence::Data, Evidence::Process, Evidence::Realtime]
+            Some(claimed) => Evidence::ALL
                 .into_iter()
                 .find(|evidence| Some(evidence.respected()) == claimed.as_str())
                 .ok_or_else(|| Fault::new("witness.respects", "is not one of nothing, process, realtime"))?,
@@ -515,13 +506,7 @@ impl<'a> Question<'a> {
     }
 
     fn names(&self) -> String {
-        let names: Vec<&str> = self
-            .options
-            .consistency_models
-            .iter()
-            .map(|model| model.as_str())
-            .collect();
-        names.join(", ")
+        self.options.consistency_models.iter().join(", ")
     }
 
     fn illegal(&self, kind: AnomalyKind, cases: usize) -> Proof {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 
 use super::cases::ClaimedCase;
@@ -66,12 +67,12 @@ impl Numbers {
             let increments = operation.f() == "inc";
             if increments && operation.outcome() != Outcome::Fail {
                 let asked = numbers.asked.entry(by_name(key.clone().unwrap_or_default()));
-                asked.or_default().push(operation.record().invoked);
+                asked.or_default().push(operation.start());
                 let makers = numbers.makers.entry(by_name(key.clone().unwrap_or_default()));
                 let (known, unknown) = makers.or_default();
                 match output.as_int().filter(|_| operation.outcome() == Outcome::Ok) {
                     Some(made) => known.push(made),
-                    None => unknown.push(operation.record().invoked),
+                    None => unknown.push(operation.start()),
                 }
             }
             if operation.outcome() != Outcome::Ok {
@@ -92,8 +93,8 @@ impl Numbers {
             numbers.shown.push(Shown {
                 by: operation.id(),
                 process: operation.process(),
-                invoked: operation.record().invoked,
-                completed: operation.record().completed,
+                invoked: operation.start(),
+                completed: operation.end(),
                 made: increments.then(|| operation.told_rev()),
                 numbers: shown,
             });
@@ -167,17 +168,13 @@ impl Numbers {
                 .iter()
                 .any(|one| named.iter().any(|other| one.by != other.by && holds(one, other)))
         };
-        let is_none = || {
-            let problem = format!("these operations do not show the anomaly {}", claimed.kind);
-            Fault::new(claimed.place.clone(), problem)
-        };
         // Reads write nothing and writes touch one key, so any order of snapshots and commits implies a
         // serial order.
         if let AnomalyKind::NoSerialOrder(respects) | AnomalyKind::NoSnapshotOrder(respects) = claimed.kind {
-            return self.without_place(&named, respects).map(drop).ok_or_else(is_none);
+            return claimed.confirm(self.without_place(&named, respects).is_some());
         }
         let key = claimed.key.clone().map(by_name);
-        let key = &key.ok_or_else(|| Fault::new(claimed.place.clone(), "names no key"))?;
+        let key = &key.ok_or_else(|| claimed.fault("names no key"))?;
         let at = |shown: &Shown| shown.numbers.get(key).copied();
         let before = |one: &Shown, other: &Shown| {
             let turned = one.process == other.process && one.by < other.by;
@@ -232,7 +229,7 @@ impl Numbers {
             }
             _ => false,
         };
-        holds.then_some(()).ok_or_else(is_none)
+        claimed.confirm(holds)
     }
 
     /// Checks the whole history. Returns the number of operations checked, or the first invalid one and the
@@ -358,7 +355,7 @@ impl Numbers {
                 {
                     return Err((
                         shown.by,
-                        format!("T{} also incremented key {key} to {number}", other.0),
+                        format!("T{other} also incremented key {key} to {number}"),
                     ));
                 }
             }
@@ -400,7 +397,7 @@ impl Numbers {
                 if later.into_iter().any(|(one, other)| one > other) {
                     let problem = format!(
                         "T{} and T{} each saw what the other missed",
-                        pair[0].by.0, pair[1].by.0
+                        pair[0].by, pair[1].by
                     );
                     return Err((pair[1].by, problem));
                 }
@@ -419,15 +416,10 @@ impl Numbers {
             }
         }
         for (key, made) in &by_key {
-            let mut last = None;
-            for &(rev, by) in made.values() {
-                if last.is_some_and(|last| last >= rev) {
-                    return Err((
-                        by,
-                        format!("the revisions of key {key} do not increase with its value"),
-                    ));
-                }
-                last = Some(rev);
+            let mut pairs = made.values().tuple_windows();
+            if let Some((_, &(_, by))) = pairs.find(|(one, next)| one.0 >= next.0) {
+                let problem = format!("the revisions of key {key} do not increase with its value");
+                return Err((by, problem));
             }
         }
         if !self.across {

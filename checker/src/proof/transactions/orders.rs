@@ -27,7 +27,7 @@ pub(super) fn check(
     for &id in &named {
         let fault = |problem: String| Fault::at(facts.history, id, claimed.place.clone(), problem);
         if !facts.happened(id) {
-            return Err(fault(format!("T{} may not have happened", id.0)));
+            return Err(fault(format!("T{id} may not have happened")));
         }
     }
     let mut orders = Orders {
@@ -41,14 +41,8 @@ pub(super) fn check(
     let mut stages = vec![Stage::Left; orders.named.len()];
     match orders.any(&mut stages, &FxHashMap::default()) {
         Some(false) => Ok(()),
-        Some(true) => Err(Fault::new(
-            claimed.place.clone(),
-            "an order explains what these transactions read",
-        )),
-        None => Err(Fault::new(
-            claimed.place.clone(),
-            "there are too many transactions to try every order",
-        )),
+        Some(true) => Err(claimed.fault("an order explains what these transactions read")),
+        None => Err(claimed.fault("there are too many transactions to try every order")),
     }
 }
 

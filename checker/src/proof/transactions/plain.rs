@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools;
+
 use super::balances;
 use super::cases::ClaimedCase;
 use crate::history::{Amount, Form, History, OpId, Outcome, Value, by_name};
@@ -61,7 +63,7 @@ impl Untouched {
     /// the untouched balance applies to every read that returned nil.
     fn of(history: &History, options: &TransactionOptions) -> Untouched {
         let in_time = (options.consistency_models.iter()).any(|model| model.forbids(AnomalyKind::StaleRead));
-        let setting = history.header().other.get("untouched-balance");
+        let setting = history.declared("untouched-balance");
         let balance = setting.cloned().map(Value::from);
         let balance = balance.filter(|balance| Amount::of(balance).is_some());
         let mut until = BTreeMap::new();
@@ -73,7 +75,7 @@ impl Untouched {
             for (field, account) in input.as_map().unwrap_or_default() {
                 if matches!(field.as_str(), Some("from" | "to")) {
                     let first = until.entry(by_name(account.clone())).or_insert(u32::MAX);
-                    *first = transfer.record().completed.min(*first);
+                    *first = transfer.end().min(*first);
                 }
             }
         }
@@ -85,7 +87,7 @@ impl Untouched {
 
     /// Replaces the nil balances of untouched accounts in `read`.
     fn filled(&self, history: &History, id: OpId, mut read: Read) -> Read {
-        let begun = history.operation(id).record().invoked;
+        let begun = history.operation(id).start();
         for (account, balance) in read.iter_mut().filter(|(_, balance)| balance.is_nil()) {
             if self.until.get(account).is_none_or(|&until| until >= begun) {
                 balance.clone_from(&self.balance);
@@ -123,24 +125,24 @@ pub(super) fn bank(history: &History, options: &TransactionOptions) -> Result<us
     for (&id, read) in &all {
         let names: Vec<Value> = read.keys().cloned().collect();
         if accounts.get_or_insert_with(|| names.clone()) != &names && forbids(AnomalyKind::UnexpectedKey) {
-            return Err((id, format!("T{} read a different set of accounts", id.0)));
+            return Err((id, format!("T{id} read a different set of accounts")));
         }
         let Some(found) = sum(read) else {
             if forbids(AnomalyKind::NilBalance) {
-                return Err((id, format!("T{} read an account without a balance", id.0)));
+                return Err((id, format!("T{id} read an account without a balance")));
             }
             continue;
         };
         let expected = *total.get_or_insert(found);
         if (found - expected).abs() > tolerance && forbids(AnomalyKind::WrongTotal) {
-            return Err((id, format!("T{} read {found} in all, not {expected}", id.0)));
+            return Err((id, format!("T{id} read {found} in all, not {expected}")));
         }
         let below = read
             .values()
             .filter_map(Amount::of)
             .any(|balance| balance < -tolerance);
         if below && !options.bank.allow_negative_balances && forbids(AnomalyKind::NegativeValue) {
-            return Err((id, format!("T{} read a balance below zero", id.0)));
+            return Err((id, format!("T{id} read a balance below zero")));
         }
     }
     let balance = |id: OpId, account: &Value| Amount::of(all.get(&id)?.get(account)?);
@@ -174,15 +176,13 @@ fn written(history: &History, id: OpId) -> Option<(Value, Value)> {
 /// and that no key is seen with two values.
 pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
     let mut values: BTreeMap<Value, Value> = BTreeMap::new();
-    let (mut failed, mut begun) = (BTreeMap::new(), BTreeMap::new());
+    let (mut failed, begun) = (BTreeMap::new(), asked(history));
     for operation in history.operations() {
         let Some((key, value)) = written(history, operation.id()) else {
             continue;
         };
         if operation.outcome() == Outcome::Fail {
             failed.insert(key.clone(), operation.id());
-        } else {
-            begun.entry(key.clone()).or_insert(operation.record().invoked);
         }
         values.insert(key, value);
     }
@@ -194,19 +194,19 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
             if has_writes && !values.contains_key(&key) {
                 return Err((
                     id,
-                    format!("T{} read key {key} at {value}, which no client wrote", id.0),
+                    format!("T{id} read key {key} at {value}, which no client wrote"),
                 ));
             }
             let first = values.entry(key.clone()).or_insert_with(|| value.clone());
             if *first != value {
-                return Err((id, format!("T{} read key {key} at {value}, not {first}", id.0)));
+                return Err((id, format!("T{id} read key {key} at {value}, not {first}")));
             }
             if let Some(by) = failed.get(&key) {
-                return Err((id, format!("T{} read what T{} failed to write", id.0, by.0)));
+                return Err((id, format!("T{id} read what T{by} failed to write")));
             }
-            let completed = history.operation(id).record().completed;
+            let completed = history.operation(id).end();
             if begun.get(&key).is_some_and(|&begun| completed < begun) {
-                return Err((id, format!("T{} read key {key} before it was written", id.0)));
+                return Err((id, format!("T{id} read key {key} before it was written")));
             }
         }
     }
@@ -223,18 +223,12 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
     }
     for reads in groups.values_mut() {
         reads.cold_sort_by_key(|(_, written)| written.iter().filter(|&&written| written).count());
-        for pair in reads.windows(2) {
-            if pair[0]
-                .1
-                .iter()
-                .zip(&pair[1].1)
-                .any(|(&before, &now)| before && !now)
-            {
-                let problem = format!(
-                    "T{} and T{} each saw what the other missed",
-                    pair[0].0.0, pair[1].0.0
-                );
-                return Err((pair[1].0, problem));
+        for ((one, less), (other, more)) in reads.iter().tuple_windows() {
+            if less.iter().zip(more).any(|(&before, &now)| before && !now) {
+                return Err((
+                    *other,
+                    format!("T{one} and T{other} each saw what the other missed"),
+                ));
             }
         }
     }
@@ -259,7 +253,7 @@ fn asked(history: &History) -> BTreeMap<Value, u32> {
         .filter(|write| write.outcome() != Outcome::Fail)
     {
         if let Some((key, _)) = written(history, operation.id()) {
-            asked.entry(key).or_insert(operation.record().invoked);
+            asked.entry(key).or_insert(operation.start());
         }
     }
     asked
@@ -307,7 +301,7 @@ fn keeps_time(history: &History) -> Result<(), (OpId, String)> {
             .iter()
             .find(|(key, value)| value.is_nil() && known.contains(*key))
         {
-            return Err((id, format!("T{} missed the write of key {key}", id.0)));
+            return Err((id, format!("T{id} missed the write of key {key}")));
         }
     }
     Ok(())
@@ -323,7 +317,7 @@ fn forgot(history: &History, one: OpId, two: OpId, key: &Value, of_process: bool
     let (earlier, later) = (history.operation(one), history.operation(two));
     let same = earlier.process() == later.process() && one < two;
     let begun = || since(history, two, &asked(history));
-    let ordered = same || !of_process && earlier.record().completed < begun();
+    let ordered = same || !of_process && earlier.end() < begun();
     ordered && shows(one) && read(history, two).is_some_and(|read| read.get(key) == Some(&Value::Nil))
 }
 
@@ -354,16 +348,17 @@ pub(super) fn check(
 ) -> Result<(), Fault> {
     if !is_of(claimed.kind, model) {
         let problem = format!("{} is not an anomaly of this model", claimed.kind);
-        return Err(Fault::new(claimed.place.clone(), problem));
+        return Err(claimed.fault(problem));
     }
     let untouched = Untouched::of(history, options);
     let filled = |&id: &OpId| Some(untouched.filled(history, id, read(history, id)?));
     let named: Vec<Read> = claimed.named.iter().filter_map(filled).collect();
+    let named_key = claimed.key.clone().map(by_name);
+    let key = named_key.clone().unwrap_or_default();
     let of_key = |holds: &dyn Fn(&Value) -> bool| {
-        let key = claimed.key.clone().map(by_name);
         named
             .iter()
-            .any(|read| key.as_ref().and_then(|key| read.get(key)).is_some_and(holds))
+            .any(|read| named_key.is_some() && read.get(&key).is_some_and(holds))
     };
     let tolerance = Amount::tolerance(history);
     let unequal = |one: Amount, two: Amount| (one - two).abs() > tolerance;
@@ -377,7 +372,6 @@ pub(super) fn check(
             !differ(one, two) && only(one, two) && only(two, one)
         }),
         AnomalyKind::StaleRead if model == ModelName::Bank => {
-            let key = claimed.key.clone().map(by_name).unwrap_or_default();
             let balance = |id: OpId, account: &Value| {
                 let read = claimed.named.contains(&id).then(|| filled(&id))??;
                 Amount::of(read.get(account)?)
@@ -385,7 +379,6 @@ pub(super) fn check(
             !balances::agree(history, &key, lowest(options), tolerance, &balance)
         }
         AnomalyKind::StaleRead | AnomalyKind::NonMonotonic => {
-            let key = claimed.key.clone().map(by_name).unwrap_or_default();
             let own = claimed.kind == AnomalyKind::NonMonotonic;
             let ids = &claimed.named;
             ids.iter()
@@ -393,15 +386,14 @@ pub(super) fn check(
         }
         // Every write of the key that did not fail must have begun too late, not only the named one.
         AnomalyKind::RevisionOrder => claimed.named.iter().any(|&reader| {
-            let key = claimed.key.clone().map(by_name).unwrap_or_default();
             let shows = read(history, reader).is_some_and(|read| read.get(&key).is_some_and(|v| !v.is_nil()));
             let writers = history.operations().filter(|write| {
                 let wrote = written(history, write.id());
                 write.outcome() != Outcome::Fail && wrote.is_some_and(|(of, _)| of == key)
             });
-            let completed = history.operation(reader).record().completed;
+            let completed = history.operation(reader).end();
             let mut writers = writers.peekable();
-            shows && writers.peek().is_some() && writers.all(|write| completed < write.record().invoked)
+            shows && writers.peek().is_some() && writers.all(|write| completed < write.start())
         }),
         AnomalyKind::G1a => {
             let failed = |id: &&OpId| history.operation(**id).outcome() == Outcome::Fail;
@@ -412,7 +404,6 @@ pub(super) fn check(
         AnomalyKind::GarbageRead => {
             let writes = claimed.named.iter().filter_map(|&id| written(history, id));
             let shown: Vec<Read> = writes.map(|write| Read::from([write])).collect();
-            let key = claimed.key.clone().map(by_name).unwrap_or_default();
             let value = |read: &Read| read.get(&key).filter(|value| !value.is_nil()).cloned();
             let others = [&named[..], &shown].concat();
             let is_read = named.iter().any(|read| value(read).is_some());
@@ -438,13 +429,7 @@ pub(super) fn check(
         AnomalyKind::NilBalance => of_key(&Value::is_nil),
         _ => false,
     };
-    match holds {
-        true => Ok(()),
-        false => {
-            let problem = format!("these transactions do not show the anomaly {}", claimed.kind);
-            Err(Fault::new(claimed.place.clone(), problem))
-        }
-    }
+    claimed.confirm(holds)
 }
 
 fn pairs(reads: &[Read], holds: impl Fn(&Read, &Read) -> bool) -> bool {

@@ -22,15 +22,15 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
     let mut there = vec![false; facts.all.len()];
     for &id in order {
         if std::mem::replace(&mut there[id.0 as usize], true) {
-            return broken(id, format!("T{} appears twice in the order", id.0));
+            return broken(id, format!("T{id} appears twice in the order"));
         }
         if facts.of_id(id).outcome == Outcome::Fail {
-            return broken(id, format!("T{} failed", id.0));
+            return broken(id, format!("T{id} failed"));
         }
     }
     for id in (0..facts.all.len() as u32).map(OpId) {
         if facts.of_id(id).outcome == Outcome::Ok && !there[id.0 as usize] {
-            return broken(id, format!("T{} is missing", id.0));
+            return broken(id, format!("T{id} is missing"));
         }
     }
     in_order(facts, order, respects)?;
@@ -68,8 +68,8 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
 
 fn reads(id: OpId, step: &super::facts::Step, there: &Value) -> String {
     format!(
-        "T{} read key {} = {}, but in this order the value is {there}",
-        id.0, step.key, step.value
+        "T{id} read key {} = {}, but in this order the value is {there}",
+        step.key, step.value
     )
 }
 
@@ -91,15 +91,12 @@ fn in_order(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Result<(),
         let ended = transaction.outcome == Outcome::Ok && transaction.completed != NEVER;
         let turn = turns.entry(transaction.process).or_insert(id);
         if ended && id < *turn {
-            let problem = format!(
-                "T{} came before T{} in their process, but comes after it",
-                id.0, turn.0
-            );
+            let problem = format!("T{id} came before T{turn} in their process, but comes after it");
             return Err(Broken { by: id, problem });
         }
         *turn = id.max(*turn);
         if ended && transaction.completed < facts.of_id(*last).invoked {
-            let problem = format!("T{} had ended before T{} began, but comes after it", id.0, last.0);
+            let problem = format!("T{id} had ended before T{last} began, but comes after it");
             return Err(Broken { by: id, problem });
         }
         if facts.of_id(*last).invoked < transaction.invoked {

@@ -27,10 +27,8 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
             Outcome::Info => times == 0 || times == 2,
         };
         if !right {
-            let problem = format!(
-                "T{} appears {times} times in the order; expected twice (snapshot and commit)",
-                id.0
-            );
+            let problem =
+                format!("T{id} appears {times} times in the order; expected twice (snapshot and commit)");
             return broken(id, problem);
         }
     }
@@ -51,8 +49,8 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
                 && by != id
             {
                 let problem = format!(
-                    "T{} wrote key {} and committed after T{} took its snapshot and before it wrote it too",
-                    by.0, step.key, id.0
+                    "T{by} wrote key {} and committed after T{id} took its snapshot and before it wrote it too",
+                    step.key
                 );
                 return broken(id, problem);
             }
@@ -94,8 +92,7 @@ fn reads(facts: &Facts<'_>, id: OpId, there: &FxHashMap<&Value, Vec<Value>>) -> 
         if !fits {
             let now: Vec<String> = now.into_iter().map(Value::to_string).collect();
             let problem = format!(
-                "T{} read key {} = {}, but by this order its snapshot has [{}]",
-                id.0,
+                "T{id} read key {} = {}, but by this order its snapshot has [{}]",
                 step.key,
                 step.value,
                 now.join(" ")
@@ -124,10 +121,7 @@ fn in_order(
         for of in everybody.into_iter().chain([Some(facts.of_id(id).process)]) {
             let last = latest.entry(of).or_insert(id);
             if places[id.0 as usize][0] != place && facts.in_time(id, *last) {
-                let problem = format!(
-                    "T{} had ended before T{} began, but commits after its snapshot",
-                    id.0, last.0
-                );
+                let problem = format!("T{id} had ended before T{last} began, but commits after its snapshot");
                 return Err(Broken { by: id, problem });
             }
             if facts.of_id(*last).invoked < facts.of_id(id).invoked {

@@ -331,10 +331,7 @@ pub(super) fn check(
         edges.retain(|edge| sources.contains(&edge.1));
     }
     match edges.is_empty() && members.misses_own.is_none() {
-        true => Err(Fault::new(
-            claimed.place.clone(),
-            format!("these operations do not violate {}", rule.as_str()),
-        )),
+        true => Err(claimed.fault(format!("these operations do not violate {}", rule.as_str()))),
         false => Ok(()),
     }
 }

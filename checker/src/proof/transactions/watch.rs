@@ -97,9 +97,7 @@ fn watch(operation: Operation<'_>) -> Option<Watch> {
     if operation.f() != "watch" || operation.outcome() != Outcome::Ok {
         return None;
     }
-    let input = operation.input();
-    let named = |(name, _): &&(Value, Value)| name.as_str() == Some("from");
-    let from = input.as_map()?.iter().find(named)?.1.as_int()?;
+    let from = operation.input().field("from")?.as_int()?;
     let change = |entry: &Value| match entry.as_list()? {
         [rev, key, value] => Some((rev.as_int()?, key.clone(), value.clone())),
         _ => None,
@@ -162,8 +160,8 @@ impl<'a> Streams<'a> {
     }
 
     fn before(&self, one: OpId, other: OpId) -> bool {
-        let completed = self.history.operation(one).record().completed;
-        completed != NEVER && completed < self.history.operation(other).record().invoked
+        let completed = self.history.operation(one).end();
+        completed != NEVER && completed < self.history.operation(other).start()
     }
 
     /// What an operation shows: one entry for each reported revision of a value that it saw or wrote.
@@ -373,13 +371,7 @@ impl<'a> Streams<'a> {
             }
             _ => false,
         };
-        match holds || self.implies(claimed) {
-            true => Ok(()),
-            false => {
-                let problem = format!("these operations do not show the anomaly {}", claimed.kind);
-                Err(Fault::new(claimed.place.clone(), problem))
-            }
-        }
+        claimed.confirm(holds || self.implies(claimed))
     }
 
     /// Whether a case follows from the revisions that must have preceded each of its operations.

@@ -7,6 +7,7 @@ pub(super) mod parser;
 
 use std::io::Read;
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 
 use super::jsonl::{header_of, in_lower_case};
@@ -382,13 +383,8 @@ impl Line<'_> {
         if let Order::Waiting(mut waiting) = std::mem::replace(&mut self.order, Order::Same) {
             waiting.cold_sort_by_key(|event| event.index);
             let twice = waiting.iter().find(|event| event.index < self.same);
-            let pairs = waiting.windows(2);
-            let twice = twice.or_else(|| {
-                pairs
-                    .filter(|pair| pair[0].index == pair[1].index)
-                    .map(|pair| &pair[1])
-                    .next()
-            });
+            let mut pairs = waiting.iter().tuple_windows();
+            let twice = twice.or_else(|| Some(pairs.find(|(one, next)| one.index == next.index)?.1));
             if let Some(event) = twice {
                 return Err(malformed(self.name, event.spot, Flaw::IndexTwice(event.index)));
             }

@@ -7,6 +7,8 @@
 use std::io::{self, Read};
 use std::num::NonZeroU32;
 
+use derive_more::From;
+use itertools::Itertools;
 use memchr::memchr2;
 
 use crate::history::{Flaw, Value};
@@ -57,22 +59,17 @@ impl Spot {
 }
 
 /// Why reading stopped.
-#[derive(Debug)]
+#[derive(Debug, From)]
 pub(crate) enum Stop {
     /// The input is malformed at this position.
     Flaw(Spot, Flaw),
     /// An I/O error.
+    #[from]
     Unreadable(io::Error),
 }
 
 /// The size of one read, in bytes.
 const PIECE: u64 = 128 * 1024;
-
-impl From<io::Error> for Stop {
-    fn from(error: io::Error) -> Stop {
-        Stop::Unreadable(error)
-    }
-}
 
 impl Stop {
     /// The error without its position, for a caller that parsed part of a line and tracks the position itself.
@@ -239,8 +236,7 @@ impl<R: Read> Parser<R> {
                 return Ok(None);
             };
             match next {
-                ' ' | ',' => self.at += 1,
-                '\n' | '\t' | '\r' => self.at += 1,
+                ' ' | ',' | '\n' | '\t' | '\r' => self.at += 1,
                 ':' if self.is_json() => self.at += 1,
                 ';' => {
                     while self.byte(0)?.is_some_and(|byte| byte != b'\n') {
@@ -469,12 +465,7 @@ impl<R: Read> Parser<R> {
             self.defective(opened, ODD_MAP);
             return Ok(Value::List(flat));
         }
-        let mut entries = Vec::with_capacity(flat.len() / 2);
-        let mut flat = flat.into_iter();
-        while let (Some(key), Some(value)) = (flat.next(), flat.next()) {
-            entries.push((key, value));
-        }
-        Ok(Value::map(entries))
+        Ok(Value::map(flat.into_iter().tuples()))
     }
 
     /// Parses the values between the next bracket and its closing bracket.

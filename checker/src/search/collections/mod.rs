@@ -69,7 +69,7 @@ pub(crate) fn decide<D: Domain>(domain: &D, moments: &Moments<'_>, meter: &mut M
         return Decision::Undecided;
     };
     let init = domain.init_value();
-    let elements = init.as_list().unwrap_or_default();
+    let elements = init.items();
     let mut solve = |timeline: &Timeline<'_>, goal| match collection {
         Collection::Set => set::decide(timeline, elements),
         Collection::Counter => counter::decide(timeline, init.as_int().unwrap_or(0), goal, meter),

@@ -8,7 +8,7 @@ mod flows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Amount, Flaw, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
+use crate::history::{Amount, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
 use crate::transactions::budget::WorkBudget;
 use crate::transactions::finding::{Finding, Findings};
@@ -45,7 +45,7 @@ pub(in crate::transactions) fn check(
         tolerance,
     };
     for operation in history.operations() {
-        let Some(mut balances) = seen(history, operation)? else {
+        let Some(mut balances) = seen(operation)? else {
             continue;
         };
         untouched.fill(operation, &mut balances);
@@ -58,11 +58,9 @@ pub(in crate::transactions) fn check(
         if *known != names {
             findings.add(AnomalyKind::UnexpectedKey, || {
                 let sentence = format!(
-                    "T{} read the accounts {}, T{} read {}",
-                    first.0,
+                    "T{first} read the accounts {}, T{id} read {}",
                     Value::List(known.clone()),
-                    id.0,
-                    Value::List(names.clone()),
+                    Value::List(names.clone())
                 );
                 Finding::new(None, sentence, vec![*first, id])
             });
@@ -72,14 +70,12 @@ pub(in crate::transactions) fn check(
                 let (sentence, named) = match untouched.touched.get(account) {
                     Some((_, by)) => (
                         format!(
-                            "T{} read no balance of account {account}, although T{} had transferred money \
-                             from or to it",
-                            id.0, by.0
-                        ),
+                            "T{id} read no balance of account {account}, although T{by} had transferred money \
+                             from or to it"),
                         vec![*by, id],
                     ),
                     None => (
-                        format!("T{} read no balance of account {account}", id.0),
+                        format!("T{id} read no balance of account {account}"),
                         vec![id],
                     ),
                 };
@@ -92,10 +88,10 @@ pub(in crate::transactions) fn check(
         if (sum - expected).abs() > tolerance {
             findings.add(AnomalyKind::WrongTotal, || {
                 let (says, named) = match from {
-                    Some(first) => (format!("T{} read {expected}", first.0), vec![first, id]),
+                    Some(first) => (format!("T{first} read {expected}"), vec![first, id]),
                     None => (format!("the total should be {expected}"), vec![id]),
                 };
-                let sentence = format!("T{} read accounts that add up to {sum}, but {says}", id.0);
+                let sentence = format!("T{id} read accounts that add up to {sum}, but {says}");
                 Finding::new(None, sentence, named)
             });
         }
@@ -106,7 +102,7 @@ pub(in crate::transactions) fn check(
             && !bank.allow_negative_balances
         {
             findings.add(AnomalyKind::NegativeValue, || {
-                let sentence = format!("T{} read a balance of {balance} in account {account}", id.0);
+                let sentence = format!("T{id} read a balance of {balance} in account {account}");
                 Finding::new(Some(account.clone()), sentence, vec![id])
             });
         }
@@ -170,10 +166,8 @@ impl<'a> Origins<'a> {
             findings.add(AnomalyKind::StaleRead, || {
                 let read = seen.read.id();
                 let sentence = format!(
-                    "T{} read a balance of {} in account {account}, but the transfers had brought at least \
-                     {least} there, and no account starts below 0",
-                    read.0, seen.balance
-                );
+                    "T{read} read a balance of {} in account {account}, but the transfers had brought at least \
+                     {least} there, and no account starts below 0", seen.balance);
                 let mut named = vec![read];
                 named.extend(flows.last(account, seen.read, LAST));
                 Finding::new(Some(account.clone()), sentence, named)
@@ -221,9 +215,9 @@ fn contradiction(flows: &Flows, account: &Value, before: Seen<'_>, after: Seen<'
     };
     let (one, two) = (before.read.id(), after.read.id());
     let sentence = format!(
-        "T{} read a balance of {} in account {account}, but T{} read {balance}, and the transfers in \
+        "T{two} read a balance of {} in account {account}, but T{one} read {balance}, and the transfers in \
          between lead to {left}",
-        two.0, after.balance, one.0,
+        after.balance
     );
     let mut named = vec![one, two];
     named.extend(flows.last(account, after.read, LAST));
@@ -253,7 +247,7 @@ impl Untouched {
             if operation.f() != "transfer" || operation.outcome() != Outcome::Ok {
                 continue;
             }
-            let done = (operation.record().completed, operation.id());
+            let done = (operation.end(), operation.id());
             let input = operation.input();
             let ends = input.as_map().unwrap_or_default().iter();
             for (_, account) in ends.filter(|(field, _)| matches!(field.as_str(), Some("from" | "to"))) {
@@ -269,7 +263,7 @@ impl Untouched {
         let Some(untouched) = self.balance else { return };
         for (account, balance) in balances.iter_mut().filter(|(_, balance)| balance.is_none()) {
             let touched = self.touched.get(account);
-            if touched.is_none_or(|&(done, _)| done >= read.record().invoked) {
+            if touched.is_none_or(|&(done, _)| done >= read.start()) {
                 *balance = Some(untouched);
             }
         }
@@ -281,7 +275,7 @@ pub(in crate::transactions) fn validate(history: &History) -> Result<(), History
     refuse_accounts_beyond_vector(history)?;
     history
         .operations()
-        .try_for_each(|operation| seen(history, operation).map(|_| ()))
+        .try_for_each(|operation| seen(operation).map(|_| ()))
 }
 
 /// The balances of a read that returned them by position.
@@ -316,7 +310,7 @@ fn refuse_accounts_beyond_vector(history: &History) -> Result<(), HistoryError> 
                      record reads as maps from account to balance",
                     count - 1
                 );
-                return Err(history.malformed(transfer.id(), Flaw::Field(problem)));
+                return Err(transfer.refuse(problem));
             }
         }
     }
@@ -324,20 +318,15 @@ fn refuse_accounts_beyond_vector(history: &History) -> Result<(), HistoryError> 
 }
 
 /// The balances that an operation saw, if it is a successful read.
-fn seen(history: &History, operation: Operation<'_>) -> Result<Option<Vec<Balance>>, HistoryError> {
+fn seen(operation: Operation<'_>) -> Result<Option<Vec<Balance>>, HistoryError> {
     let read = match operation.f() {
         "read" => true,
         "transfer" => false,
         "txn" => is_read(operation),
-        other => {
-            return Err(history.malformed(
-                operation.id(),
-                Flaw::unknown_function(other, "bank", "read, transfer, txn"),
-            ));
-        }
+        _ => return Err(operation.unknown_function("bank", "read, transfer, txn")),
     };
     match read && operation.outcome() == Outcome::Ok {
-        true => balances(history, operation).map(Some),
+        true => balances(operation).map(Some),
         false => Ok(None),
     }
 }
@@ -345,7 +334,7 @@ fn seen(history: &History, operation: Operation<'_>) -> Result<Option<Vec<Balanc
 /// Whether a transaction only reads.
 fn is_read(operation: Operation<'_>) -> bool {
     let input = operation.input();
-    let steps = input.as_list().unwrap_or_default();
+    let steps = input.items();
     steps.iter().all(|step| {
         let f = step.as_list().and_then(<[Value]>::first);
         f.and_then(Value::as_str) == Some("r")
@@ -356,18 +345,10 @@ fn is_read(operation: Operation<'_>) -> bool {
 type Balance = (Value, Option<Amount>);
 
 /// What a read saw, sorted by account.
-fn balances(history: &History, operation: Operation<'_>) -> Result<Vec<Balance>, HistoryError> {
+fn balances(operation: Operation<'_>) -> Result<Vec<Balance>, HistoryError> {
     let output = operation.output();
-    let wrong = || {
-        history.malformed(
-            operation.id(),
-            Flaw::wrong_value(
-                operation.f(),
-                "numeric balances by account, such as {\"0\": 10, \"1\": 0.5}",
-                &output,
-            ),
-        )
-    };
+    let wanted = "numeric balances by account, such as {\"0\": 10, \"1\": 0.5}";
+    let wrong = || operation.wrong_value(wanted, &output);
     let balance = |value: &Value| match value {
         Value::Nil => Ok(None),
         other => Amount::of(other).map(Some).ok_or_else(wrong),

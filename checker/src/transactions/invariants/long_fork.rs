@@ -7,9 +7,11 @@
 //! real time or process order also forbid missing a write that was seen earlier.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
+use super::passed::check_processes;
 use super::passed::{Passed, Seen};
-use crate::history::{Flaw, Form, History, HistoryError, OpId, Operation, Outcome, Value};
+use crate::history::{Form, History, HistoryError, OpId, Operation, Outcome, Value};
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
 use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
@@ -76,7 +78,7 @@ fn writes(history: &History, budget: &mut WorkBudget) -> Result<Written, History
     let mut written = Written::new();
     for operation in history.operations() {
         let input = operation.input();
-        let steps = input.as_list().unwrap_or_default();
+        let steps = input.items();
         if !budget.goes_on(1 + steps.len()) {
             break;
         }
@@ -90,11 +92,8 @@ fn writes(history: &History, budget: &mut WorkBudget) -> Result<Written, History
             let first = written.entry(key.clone());
             let (before, by) = first.or_insert_with(|| (value.clone(), operation.id()));
             if before != value {
-                let flaw = Flaw::Field(format!(
-                    "key {key} is {value} here but {before} in {}: a long-fork history writes each key once",
-                    history.place(history.operation(*by)),
-                ));
-                return Err(history.malformed(operation.id(), flaw));
+                let first = history.place(history.operation(*by));
+                return Err(operation.refuse(format!("key {key} is {value} here but {before} in {first}: a long-fork history writes each key once")));
             }
             // If the earlier write failed, this one is a retry of it and may succeed, so it becomes the writer.
             if history.operation(*by).outcome() == Outcome::Fail {
@@ -121,14 +120,9 @@ fn groups(
             true => operation.output(),
             false => operation.input(),
         };
-        let wrong = || {
-            let flaw = Flaw::wrong_value(
-                operation.f(),
-                "either reads such as [[\"r\", 1, null], [\"r\", 2, null]] or one write, [[\"w\", 1, 1]]",
-                &recorded,
-            );
-            history.malformed(operation.id(), flaw)
-        };
+        let wanted =
+            "either reads such as [[\"r\", 1, null], [\"r\", 2, null]] or one write, [[\"w\", 1, 1]]";
+        let wrong = || operation.wrong_value(wanted, &recorded);
         let mut reads: Vec<(Value, Value)> = Vec::new();
         let steps = recorded.as_list().ok_or_else(wrong)?;
         if !budget.goes_on(1 + steps.len()) {
@@ -151,41 +145,25 @@ fn groups(
             let known = written.contains_key(key);
             let first = written.entry(key.clone());
             let (other, by) = first.or_insert_with(|| (value.clone(), operation.id()));
+            let (id, by) = (operation.id(), *by);
+            let mut report = |kind, why: fmt::Arguments<'_>, named: &[OpId]| {
+                findings.add(kind, || {
+                    let sentence = format!("T{id} saw key {key} at {value}{why}");
+                    Finding::new(Some(key.clone()), sentence, named.to_vec())
+                });
+            };
             if !known && has_writes {
-                findings.add(AnomalyKind::GarbageRead, || {
-                    let sentence = format!(
-                        "T{} saw key {key} at {value}, which no client wrote",
-                        operation.id().0
-                    );
-                    Finding::new(Some(key.clone()), sentence, vec![operation.id()])
-                });
+                let why = format_args!(", which no client wrote");
+                report(AnomalyKind::GarbageRead, why, &[id]);
             } else if other != value {
-                findings.add(AnomalyKind::GarbageRead, || {
-                    let sentence = format!(
-                        "T{} saw key {key} at {value}, but it was written once, and is {other} in T{}",
-                        operation.id().0,
-                        by.0
-                    );
-                    Finding::new(Some(key.clone()), sentence, vec![*by, operation.id()])
-                });
-            } else if history.operation(*by).outcome() == Outcome::Fail {
-                findings.add(AnomalyKind::G1a, || {
-                    let sentence = format!(
-                        "T{} saw key {key} at {value}, which T{} wrote and which failed",
-                        operation.id().0,
-                        by.0
-                    );
-                    Finding::new(Some(key.clone()), sentence, vec![*by, operation.id()])
-                });
-            } else if operation.record().completed < history.operation(*by).record().invoked {
-                findings.add(AnomalyKind::RevisionOrder, || {
-                    let sentence = format!(
-                        "T{} saw key {key} at {value} before T{}, which writes it, was invoked",
-                        operation.id().0,
-                        by.0
-                    );
-                    Finding::new(Some(key.clone()), sentence, vec![operation.id(), *by])
-                });
+                let why = format_args!(", but it was written once, and is {other} in T{by}");
+                report(AnomalyKind::GarbageRead, why, &[by, id]);
+            } else if history.operation(by).outcome() == Outcome::Fail {
+                let why = format_args!(", which T{by} wrote and which failed");
+                report(AnomalyKind::G1a, why, &[by, id]);
+            } else if operation.precedes(history.operation(by)) {
+                let why = format_args!(" before T{by}, which writes it, was invoked");
+                report(AnomalyKind::RevisionOrder, why, &[id, by]);
             }
         }
         if happened && !reads.is_empty() {
@@ -221,7 +199,7 @@ fn in_time(history: &History, groups: &BTreeMap<Vec<Value>, Vec<Read>>, findings
         .filter(|operation| operation.outcome() != Outcome::Fail)
     {
         if let Some(key) = written_key(operation) {
-            asked.entry(key).or_insert(operation.record().invoked);
+            asked.entry(key).or_insert(operation.start());
         }
     }
     let mut all: Vec<Seen> = Vec::new();
@@ -232,10 +210,7 @@ fn in_time(history: &History, groups: &BTreeMap<Vec<Value>, Vec<Read>>, findings
             // The read took effect after the writes that it saw were invoked, and so after everything
             // completed by then.
             let shown = saw().filter_map(|(key, &written)| asked.get(key).copied().filter(|_| written));
-            let from = shown
-                .filter(|&at| at < operation.record().completed)
-                .max()
-                .unwrap_or(0);
+            let from = shown.filter(|&at| at < operation.end()).max().unwrap_or(0);
             all.extend(saw().map(|(key, &written)| {
                 Seen::new(operation, key.clone(), i64::from(written), false).not_before(from)
             }));
@@ -253,18 +228,14 @@ fn in_time(history: &History, groups: &BTreeMap<Vec<Value>, Vec<Read>>, findings
         findings.add(kind, || {
             let sentence = format!(
                 "T{}{whose} saw key {key} not written yet, but T{}, which had completed before that, had written it or \
-                 seen it written",
-                later.by.0, earlier.by.0,
-            );
+                 seen it written", later.by, earlier.by);
             Finding::new(Some(key.clone()), sentence, vec![earlier.by, later.by])
         });
     };
     Passed::check(&all, |earlier, later| {
         tell(AnomalyKind::StaleRead, "", earlier, later, &later.key);
     });
-    let own: Vec<Seen> = all.iter().map(Seen::of_process).collect();
-    Passed::check(&own, |earlier, later| {
-        let key = later.key.as_list().map_or(&Value::Nil, |both| &both[1]);
+    check_processes(&all, |earlier, later, key| {
         tell(
             AnomalyKind::NonMonotonic,
             " of the same process",

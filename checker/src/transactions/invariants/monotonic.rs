@@ -20,8 +20,9 @@ mod cycle;
 
 use std::collections::BTreeMap;
 
+use super::passed::check_processes;
 use super::passed::{Passed, Seen};
-use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
+use crate::history::{History, HistoryError, OpId, Operation, Outcome, Value, by_name};
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
 use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
@@ -136,7 +137,7 @@ impl<'a> Numbers<'a> {
                     let made = made.map(|number| (number, operation.told_rev()));
                     numbers.increments.entry(key).or_default().push(Increment {
                         by: operation.id(),
-                        invoked: operation.record().invoked,
+                        invoked: operation.start(),
                         made,
                     });
                 }
@@ -146,7 +147,10 @@ impl<'a> Numbers<'a> {
                     let returned = match (operation.key(), output.as_map()) {
                         (Some(key), _) => vec![(key, output)],
                         (None, Some(entries)) => entries.to_vec(),
-                        (None, None) => return Err(wrong(history, operation, &output)),
+                        (None, None) => {
+                            let wanted = "a key, or else returns a map of numbers such as {\"k0\": 3}";
+                            return Err(operation.wrong_value(wanted, &output));
+                        }
                     };
                     let returned = returned.into_iter().map(|(key, value)| (by_name(key), value));
                     let saw = returned
@@ -161,10 +165,7 @@ impl<'a> Numbers<'a> {
                     });
                 }
                 "read" => {}
-                other => {
-                    let flaw = Flaw::unknown_function(other, "monotonic", "inc, read");
-                    return Err(history.malformed(operation.id(), flaw));
-                }
+                _ => return Err(operation.unknown_function("monotonic", "inc, read")),
             }
         }
         Ok(numbers)
@@ -185,7 +186,7 @@ impl<'a> Numbers<'a> {
     fn garbage(&self, findings: &mut Findings) {
         for (by, key, value) in &self.garbage {
             findings.add(AnomalyKind::GarbageRead, || {
-                let sentence = format!("T{} saw key {key} at {value}, which is not a number", by.0);
+                let sentence = format!("T{by} saw key {key} at {value}, which is not a number");
                 Finding::new(Some(key.clone()), sentence, vec![*by])
             });
         }
@@ -206,10 +207,7 @@ impl<'a> Numbers<'a> {
             let other = *first.entry((key, number)).or_insert(by);
             if other != by {
                 findings.add(AnomalyKind::LostUpdate, || {
-                    let sentence = format!(
-                        "T{} and T{} both incremented key {key} to {number}",
-                        other.0, by.0
-                    );
+                    let sentence = format!("T{other} and T{by} both incremented key {key} to {number}");
                     Finding::new(Some(key.clone()), sentence, vec![other, by])
                 });
             }
@@ -251,7 +249,7 @@ impl<'a> Numbers<'a> {
             .flat_map(|read| read.saw.iter().map(|(key, number)| (key, *number, read.by, 0)));
         let makers = self.makers();
         for (key, number, by, least) in made.chain(read) {
-            let end = self.history.operation(by).record().completed;
+            let end = self.history.operation(by).end();
             let begun = |times: &Vec<u32>| times.partition_point(|at| *at < end);
             let (begun_by_then, ever) = asked.get(key).map_or((0, 0), |times| (begun(times), times.len()));
             // An increment that returned a higher number cannot have contributed to this one.
@@ -279,7 +277,7 @@ impl<'a> Numbers<'a> {
                          higher values"
                     ),
                 };
-                let sentence = format!("T{} saw key {key} at {number}, but {why}", by.0);
+                let sentence = format!("T{by} saw key {key} at {number}, but {why}");
                 Finding::new(Some(key.clone()), sentence, vec![by])
             });
         }
@@ -297,7 +295,7 @@ impl<'a> Numbers<'a> {
         for read in &self.reads {
             // The read took effect after the increments that it saw were invoked, and so after everything
             // completed by then.
-            let completed = self.history.operation(read.by).record().completed;
+            let completed = self.history.operation(read.by).end();
             let nth = |(key, number): &(Value, i64)| {
                 let at = usize::try_from(number.checked_sub(1)?).ok()?;
                 // Ignore an increment that was invoked after the read completed. It shows that the number is wrong, and
@@ -312,7 +310,7 @@ impl<'a> Numbers<'a> {
             findings.add(kind, || {
                 let sentence = format!(
                     "T{} {who} key {key} at {}, but T{}, which had completed before that, had it at {}",
-                    later.by.0, later.at, earlier.by.0, earlier.at,
+                    later.by, later.at, earlier.by, earlier.at
                 );
                 Finding::new(Some(key.clone()), sentence, vec![earlier.by, later.by])
             });
@@ -322,9 +320,7 @@ impl<'a> Numbers<'a> {
             tell(AnomalyKind::StaleRead, did, earlier, later, &later.key);
         });
         // Check each process against its own earlier operations.
-        let own: Vec<Seen> = all.iter().map(Seen::of_process).collect();
-        Passed::check(&own, |earlier, later| {
-            let key = later.key.as_list().map_or(&Value::Nil, |both| &both[1]);
+        check_processes(&all, |earlier, later, key| {
             let did = match later.writes {
                 true => "of the same process set",
                 false => "of the same process saw",
@@ -356,9 +352,7 @@ impl<'a> Numbers<'a> {
                 if let (Some(((back, high), (_, low))), Some(((on, few), (_, many)))) = (back, on) {
                     findings.add(AnomalyKind::LongFork, || {
                         let sentence = format!(
-                            "T{} saw key {back} at {high} and key {on} at {few}, T{} saw key {back} at {low} and key {on} at {many}",
-                            one.by.0, two.by.0
-                        );
+                            "T{} saw key {back} at {high} and key {on} at {few}, T{} saw key {back} at {low} and key {on} at {many}", one.by, two.by);
                         Finding::new(Some(back.clone()), sentence, vec![one.by, two.by])
                     });
                 }
@@ -389,9 +383,8 @@ impl<'a> Numbers<'a> {
                 if less < more && early >= late {
                     findings.add(AnomalyKind::RevisionOrder, || {
                         let sentence = format!(
-                            "T{} set key {key} to {less} at revision {early}, T{} set it to {more} at \
-                             revision {late}",
-                            one.0, two.0
+                            "T{one} set key {key} to {less} at revision {early}, T{two} set it to {more} at \
+                             revision {late}"
                         );
                         Finding::new(Some((*key).clone()), sentence, vec![*one, *two])
                     });
@@ -432,11 +425,11 @@ impl<'a> Numbers<'a> {
         Passed::check(&in_time, |earlier, later| {
             findings.add(AnomalyKind::RevisionOrder, || {
                 let maker = shown.get(&earlier.by).map(|(_, by)| *by);
-                let shows = maker.map_or_else(String::new, |by| format!("saw what T{} wrote ", by.0));
+                let shows = maker.map_or_else(String::new, |by| format!("saw what T{by} wrote "));
                 let sentence = format!(
                     "T{} took effect at revision {}, but T{}, which had completed before it was invoked, \
                      {shows}at revision {}",
-                    later.by.0, later.at, earlier.by.0, earlier.at,
+                    later.by, later.at, earlier.by, earlier.at
                 );
                 let named = maker.into_iter().chain([earlier.by, later.by]).collect();
                 Finding::new(Some(later.name.clone()), sentence, named)
@@ -454,10 +447,8 @@ impl<'a> Numbers<'a> {
                 };
                 findings.add(AnomalyKind::RevisionOrder, || {
                     let sentence = format!(
-                        "T{} saw what T{} wrote at revision {newest}, but key {key} at {number}, although \
-                         T{} had set it to {owed} at revision {rev}{STORE_WIDE}",
-                        read.by.0, newest_by.0, by.0
-                    );
+                        "T{} saw what T{newest_by} wrote at revision {newest}, but key {key} at {number}, although \
+                         T{by} had set it to {owed} at revision {rev}{STORE_WIDE}", read.by);
                     Finding::new(Some(key.clone()), sentence, vec![newest_by, *by, read.by])
                 });
             }
@@ -485,13 +476,4 @@ fn are_of_the_store(by_key: &BTreeMap<&Value, Vec<(i64, i64, OpId)>>) -> bool {
     let in_step =
         |made: &Vec<(i64, i64, OpId)>| made.windows(2).all(|pair| apart(&pair[0]) == apart(&pair[1]));
     once && !by_key.values().all(in_step)
-}
-
-fn wrong(history: &History, operation: Operation<'_>, found: &Value) -> HistoryError {
-    let flaw = Flaw::wrong_value(
-        operation.f(),
-        "a key, or else returns a map of numbers such as {\"k0\": 3}",
-        found,
-    );
-    history.malformed(operation.id(), flaw)
 }

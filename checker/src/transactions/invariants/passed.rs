@@ -35,8 +35,8 @@ impl Seen {
             at,
             writes,
             tells_only: false,
-            invoked: operation.record().invoked,
-            completed: Some(operation.record().completed).filter(|&at| at != NEVER),
+            invoked: operation.start(),
+            completed: Some(operation.end()).filter(|&at| at != NEVER),
         }
     }
 
@@ -110,4 +110,12 @@ impl Passed {
             }
         }
     }
+}
+
+/// Applies [`Passed::check`] to the order of each process, instead of real time. `violated` also gets the key.
+pub(super) fn check_processes(seen: &[Seen], mut violated: impl FnMut(&Seen, &Seen, &Value)) {
+    let own: Vec<Seen> = seen.iter().map(Seen::of_process).collect();
+    Passed::check(&own, |earlier, later| {
+        violated(earlier, later, &later.key.items()[1]);
+    });
 }

@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashMap;
 
 use super::passed::{Passed, Seen};
-use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value};
+use crate::history::{History, HistoryError, OpId, Operation, Outcome, Value};
 use crate::model::Function;
 use crate::sort::ColdSort;
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
@@ -127,9 +127,7 @@ impl Watch {
         self.changes
             .iter()
             .map(|(rev, ..)| *rev)
-            .max()
-            .unwrap_or(self.from)
-            .max(self.from)
+            .fold(self.from, i64::max)
     }
 }
 
@@ -147,20 +145,12 @@ struct Case<'a> {
     revisions: FxHashMap<Written, (i64, OpId)>,
 }
 
-fn function(history: &History, operation: Operation<'_>) -> Result<Option<Function>, HistoryError> {
+fn function(operation: Operation<'_>) -> Result<Option<Function>, HistoryError> {
     match (operation.f(), Function::named(operation.f())) {
         ("watch", _) => Ok(None),
         (_, Some(function @ (Function::Get | Function::Set | Function::Cas))) => Ok(Some(function)),
-        (other, _) => {
-            let flaw = Flaw::unknown_function(other, "watch", "watch, get, set, cas");
-            Err(history.malformed(operation.id(), flaw))
-        }
+        _ => Err(operation.unknown_function("watch", "watch, get, set, cas")),
     }
-}
-
-fn wrong(history: &History, operation: Operation<'_>, wanted: &'static str, found: &Value) -> HistoryError {
-    let flaw = Flaw::wrong_value(operation.f(), wanted, found);
-    history.malformed(operation.id(), flaw)
 }
 
 /// Maps each written key and value to its operation.
@@ -171,35 +161,31 @@ fn writes(history: &History, budget: &mut WorkBudget) -> Result<FxHashMap<Writte
             break;
         }
         let input = operation.input();
-        let value = match function(history, operation)? {
+        let value = match function(operation)? {
             Some(Function::Set) => input.clone(),
             Some(Function::Cas) if operation.asked_rev().is_some() => {
                 let flaw = "model watch does not support cas by revision; compare values instead, or remove the \
                      watches and use model kv";
-                return Err(history.malformed(operation.id(), Flaw::Field(flaw.to_owned())));
+                return Err(operation.refuse(flaw));
             }
             Some(Function::Cas) => match input.as_list() {
                 Some([_, new]) => new.clone(),
-                _ => {
-                    let wanted = "a pair [expected, new]";
-                    return Err(wrong(history, operation, wanted, &input));
-                }
+                _ => return Err(operation.wrong_value("a pair [expected, new]", &input)),
             },
             _ => continue,
         };
         if value.is_nil() {
             let wanted = "a value other than null, which stands for an unwritten key";
-            return Err(wrong(history, operation, wanted, &input));
+            return Err(operation.wrong_value(wanted, &input));
         }
         let key = operation.key().unwrap_or_default();
         let id = operation.id();
         if let Some(first) = writes.insert((key.clone(), value.clone()), id) {
             let first = history.place(history.operation(first));
-            let flaw = Flaw::Field(format!(
+            return Err(operation.refuse(format!(
                 "{value} is written to key {key} a second time (first in {first}); values must be unique \
                  per key, so that each change identifies its write"
-            ));
-            return Err(history.malformed(id, flaw));
+            )));
         }
     }
     Ok(writes)
@@ -211,29 +197,20 @@ fn watches(history: &History, budget: &mut WorkBudget) -> Result<Vec<Watch>, His
     let answered = |operation: &Operation<'_>| operation.f() == "watch" && operation.outcome() == Outcome::Ok;
     for operation in history.operations().filter(answered) {
         let (input, output) = (operation.input(), operation.output());
-        let from = || {
-            let fields = input.as_map()?;
-            let (_, from) = fields.iter().find(|(name, _)| name.as_str() == Some("from"))?;
-            from.as_int()
-        };
         let change = |entry: &Value| match entry.as_list() {
             Some([rev, key, value]) => Some((rev.as_int()?, key.clone(), value.clone())),
             _ => None,
         };
-        let Some(from) = from() else {
-            return Err(wrong(
-                history,
-                operation,
-                "the revision to start after, such as {\"from\": 7}",
-                &input,
-            ));
+        let Some(from) = input.field("from").and_then(Value::as_int) else {
+            let wanted = "the revision to start after, such as {\"from\": 7}";
+            return Err(operation.wrong_value(wanted, &input));
         };
         let changes: Option<Vec<Change>> = output
             .as_list()
             .and_then(|changes| changes.iter().map(change).collect());
         let Some(changes) = changes else {
             let wanted = "changes, such as [[8, \"k1\", 3]]: revision, key and value of each";
-            return Err(wrong(history, operation, wanted, &output));
+            return Err(operation.wrong_value(wanted, &output));
         };
         if !budget.goes_on(1 + changes.len()) {
             break;
@@ -278,10 +255,8 @@ impl Case<'_> {
                 let (other, reporter) = first.clone();
                 findings.add(AnomalyKind::WatchDisagreement, || {
                     let sentence = format!(
-                        "T{} reports that key {key} became {value} at revision {rev}, T{} that it became \
-                         {other}",
-                        by.0, reporter.0
-                    );
+                        "T{by} reports that key {key} became {value} at revision {rev}, T{reporter} that it became \
+                         {other}");
                     Finding::new(Some(key.clone()), sentence, vec![reporter, by])
                 });
                 continue;
@@ -295,12 +270,11 @@ impl Case<'_> {
                     // If one watch reported both revisions, it shows the anomaly alone.
                     let (also, reporters) = match own.any(|watch| watch.changes.contains(&earlier)) {
                         true => ("and".to_owned(), vec![by]),
-                        false => (format!("T{} that it did so", reporter.0), vec![reporter, by]),
+                        false => (format!("T{reporter} that it did so"), vec![reporter, by]),
                     };
                     let sentence = format!(
-                        "T{} reports that key {key} became {value} at revision {rev}, {also} at revision \
-                         {other}; it was written once",
-                        by.0
+                        "T{by} reports that key {key} became {value} at revision {rev}, {also} at revision \
+                         {other}; it was written once"
                     );
                     Finding::new(Some(key.clone()), sentence, reporters)
                 });
@@ -333,8 +307,8 @@ impl Case<'_> {
                     findings.add(AnomalyKind::WatchGap, || {
                         let sentence = format!(
                             "T{} watched from revision {} and reported changes up to {until}, but not that \
-                             key {key} became {value} at revision {rev}, as T{} reports",
-                            watch.by.0, watch.from, reporter.0
+                             key {key} became {value} at revision {rev}, as T{reporter} reports",
+                            watch.by, watch.from
                         );
                         Finding::new(Some(key.clone()), sentence, vec![*reporter, watch.by])
                     });
@@ -366,10 +340,8 @@ impl Case<'_> {
                     return findings.count(kind);
                 }
                 findings.add(kind, || {
-                    let sentence = format!(
-                        "T{} reported that key {key} became {value} at revision {rev} {why}",
-                        by.0
-                    );
+                    let sentence =
+                        format!("T{by} reported that key {key} became {value} at revision {rev} {why}");
                     Finding::new(Some(key.clone()), sentence, vec![by])
                 });
             };
@@ -404,7 +376,7 @@ impl Case<'_> {
                 findings.add(kind, || {
                     let sentence = format!(
                         "T{} reported that key {key} became {value} at revision {rev}, {why}",
-                        watch.by.0
+                        watch.by
                     );
                     Finding::new(Some(key.clone()), sentence, involved())
                 });
@@ -418,7 +390,7 @@ impl Case<'_> {
                     let sentence = format!(
                         "T{} reported that a cas of key {key} from {expected} to {value} came right after \
                          {found} at revision {rev}",
-                        watch.by.0
+                        watch.by
                     );
                     Finding::new(Some(key.clone()), sentence, involved())
                 });
@@ -466,15 +438,14 @@ impl Case<'_> {
             findings.add(AnomalyKind::WatchDisagreement, || {
                 let what = format!(
                     "T{} found {expected} in key {key} and made it {new} at revision {rev}, but",
-                    operation.id().0
+                    operation.id()
                 );
                 let (why, by) = match replaced {
-                    Some((at, value, by)) => (
-                        format!("T{} reports that it had become {value} at {at}", by.0),
-                        *by,
-                    ),
+                    Some((at, value, by)) => {
+                        (format!("T{by} reports that it had become {value} at {at}"), *by)
+                    }
                     None => (
-                        format!("T{} reports that it became {expected} only at {found}", also.0),
+                        format!("T{also} reports that it became {expected} only at {found}"),
                         also,
                     ),
                 };
@@ -559,11 +530,11 @@ impl Case<'_> {
                 let sentence = format!(
                     "T{} of key {} {what} {}, but T{}, which had completed before it was invoked, shows \
                      what was written {}. This also rests on the revisions that writes and watches reported",
-                    later.by.0,
+                    later.by,
                     later.key,
                     position(later.at),
-                    earlier.by.0,
-                    position(earlier.at),
+                    earlier.by,
+                    position(earlier.at)
                 );
                 Finding::new(Some(later.key.clone()), sentence, vec![earlier.by, later.by])
             });
@@ -585,7 +556,7 @@ impl Case<'_> {
                 let sentence = format!(
                     "T{} took effect at revision {}, but T{}, which had completed before it was invoked, \
                      {shows}at revision {}",
-                    later.by.0, later.at, earlier.by.0, earlier.at,
+                    later.by, later.at, earlier.by, earlier.at
                 );
                 Finding::new(None, sentence, vec![earlier.by, later.by])
             });
@@ -613,7 +584,7 @@ impl Case<'_> {
         };
         findings.add(kind, || {
             let involved = cause.into_iter().copied().chain([operation.id()]).collect();
-            let sentence = format!("T{} read {saw} of key {key}, {why}", operation.id().0);
+            let sentence = format!("T{} read {saw} of key {key}, {why}", operation.id());
             Finding::new(Some(key.clone()), sentence, involved)
         });
     }
@@ -673,12 +644,12 @@ fn baseless(shown_by: Operation<'_>, write: Option<Operation<'_>>) -> Option<(An
     match write {
         None => garbage("which no client wrote".to_owned()),
         Some(write) if write.outcome() == Outcome::Fail => {
-            garbage(format!("but T{}, which writes it, failed", write.id().0))
+            garbage(format!("but T{}, which writes it, failed", write.id()))
         }
         // A model that ignores real time may still order the write first.
-        Some(write) if shown_by.record().completed < write.record().invoked => Some((
+        Some(write) if shown_by.precedes(write) => Some((
             AnomalyKind::RevisionOrder,
-            format!("before T{}, which writes it, was invoked", write.id().0),
+            format!("before T{}, which writes it, was invoked", write.id()),
         )),
         Some(_) => None,
     }

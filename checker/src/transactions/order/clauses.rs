@@ -4,6 +4,8 @@
 
 use std::ops::Not;
 
+use rustc_hash::FxHashMap;
+
 /// A variable or its negation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Literal(u32);
@@ -11,10 +13,6 @@ pub(crate) struct Literal(u32);
 impl Literal {
     pub(crate) fn variable(self) -> usize {
         self.0 as usize / 2
-    }
-
-    pub(crate) fn is_positive(self) -> bool {
-        self.0 & 1 == 0
     }
 }
 
@@ -37,6 +35,8 @@ struct Clause {
 
 #[derive(Clone, Copy, Default)]
 struct Variable {
+    /// The two things that it orders. Its positive literal says that the lower one comes first.
+    pair: (u32, u32),
     /// Whichever of the variable's two literals is true, or `None` if it is unassigned.
     value: Option<Literal>,
     /// How many decisions had been made when it got its value.
@@ -54,6 +54,8 @@ const OVERHEAD: usize = 32;
 #[derive(Default)]
 pub(crate) struct Clauses {
     variables: Vec<Variable>,
+    /// The positive literal for each pair.
+    literals: FxHashMap<(u32, u32), Literal>,
     clauses: Vec<Clause>,
     /// By literal, the clauses to visit when it becomes false.
     watches: Vec<Vec<u32>>,
@@ -69,13 +71,35 @@ pub(crate) struct Clauses {
 }
 
 impl Clauses {
-    /// The positive literal of a new variable.
-    pub(crate) fn add_variable(&mut self) -> Literal {
-        let literal = Literal(self.watches.len() as u32);
-        self.variables.push(Variable::default());
-        self.watches.extend([Vec::new(), Vec::new()]);
-        self.words += OVERHEAD;
-        literal
+    /// The literal which says that `first` precedes `second`, if there is a variable for that.
+    pub(crate) fn find(&self, first: u32, second: u32) -> Option<Literal> {
+        let literal = *self.literals.get(&(first.min(second), first.max(second)))?;
+        Some(if first < second { literal } else { !literal })
+    }
+
+    /// Like [`Clauses::find`], but adds the variable if it is new.
+    pub(crate) fn literal(&mut self, first: u32, second: u32) -> Literal {
+        let pair = (first.min(second), first.max(second));
+        let literal = *self.literals.entry(pair).or_insert_with(|| {
+            self.variables.push(Variable {
+                pair,
+                ..Variable::default()
+            });
+            self.watches.extend([Vec::new(), Vec::new()]);
+            self.words += OVERHEAD;
+            Literal(self.watches.len() as u32 - 2)
+        });
+        if first < second { literal } else { !literal }
+    }
+
+    /// The two things that a literal orders, the earlier one first.
+    pub(crate) fn pair(&self, literal: Literal) -> (u32, u32) {
+        let (one, other) = self.variables[literal.variable()].pair;
+        if literal.0 & 1 == 0 {
+            (one, other)
+        } else {
+            (other, one)
+        }
     }
 
     /// Makes an unassigned literal true. All true literals must have been applied.

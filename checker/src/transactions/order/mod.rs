@@ -18,14 +18,13 @@ mod polygraph;
 mod replay;
 mod sweep;
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::time::Instant;
 
 use serde::{Serialize, Serializer};
 
 use super::budget::WorkBudget;
 use super::digraph::Link;
+use super::digraph::topological;
 use super::graph::Dependencies;
 use super::prefilled::Prefilled;
 use super::transaction::{Form, Step, Transactions};
@@ -182,48 +181,28 @@ impl Seeker<'_, '_> {
     /// A topological order of the transactions, as close to invocation order as possible.
     fn topological(self, permitted: impl Fn(&Link) -> bool) -> Option<Vec<OpId>> {
         let (graph, parts) = (&self.graph.graph, self.parts());
-        let mut waits = vec![0u32; parts.of_all(graph.vertex_count())];
-        for (_, to, link) in graph.all_edges().filter(|(.., link)| permitted(link)) {
-            waits[parts.to(to, link.relation)] += 1;
-        }
-        if parts.apart {
-            (0..parts.transactions).for_each(|snapshot| waits[parts.commit(snapshot)] += 1);
-        }
-        let place = |part: usize| {
-            let transaction = self.transactions.list.get(parts.vertex(part));
-            match transaction {
-                // A snapshot comes just before its commit, unless an edge prevents that.
-                Some(transaction) if !parts.apart => (transaction.invoked, part),
-                Some(transaction) => (transaction.completed, part),
-                // Relays come as early as possible.
-                None => (0, part),
-            }
+        let place = |part: usize| match self.transactions.list.get(parts.vertex(part)) {
+            Some(transaction) if !parts.apart => transaction.invoked,
+            // A snapshot comes just before its commit, unless an edge prevents that.
+            Some(transaction) => transaction.completed,
+            // Relays come as early as possible.
+            None => 0,
         };
-        let free = (0..waits.len()).filter(|&at| waits[at] == 0);
-        let mut next: BinaryHeap<Reverse<(u32, usize)>> = free.map(|at| Reverse(place(at))).collect();
-        let (mut order, mut met) = (Vec::with_capacity(parts.of_transactions()), 0);
-        while let Some(Reverse((_, part))) = next.pop() {
-            met += 1;
+        let permitted = &permitted;
+        let successors = |part: usize| {
+            let commit = (parts.apart && part < parts.transactions).then(|| parts.commit(part));
             let vertex = parts.vertex(part);
-            if self.happened.get(vertex) == Some(&true) {
-                order.push(OpId(vertex as u32));
-            }
-            let mut pass = |to: usize| {
-                waits[to] -= 1;
-                if waits[to] == 0 {
-                    next.push(Reverse(place(to)));
-                }
-            };
-            if parts.apart && part < parts.transactions {
-                pass(parts.commit(part));
-            }
-            for (to, link) in graph.edges(vertex) {
-                if permitted(&link) && parts.from(vertex, link.relation) == part {
-                    pass(parts.to(to, link.relation));
-                }
-            }
-        }
-        (met == waits.len()).then_some(order)
+            let edges = graph
+                .edges(vertex)
+                .filter(move |(_, link)| permitted(link) && parts.from(vertex, link.relation) == part);
+            edges
+                .map(move |(to, link)| parts.to(to, link.relation))
+                .chain(commit)
+        };
+        let order = topological(parts.of_all(graph.vertex_count()), successors, place)?;
+        let vertices = order.into_iter().map(|part| parts.vertex(part));
+        let happened = vertices.filter(|&vertex| self.happened.get(vertex) == Some(&true));
+        Some(happened.map(|vertex| OpId(vertex as u32)).collect())
     }
 
     /// Finds a few transactions that have no order, using only their reads and process or real-time order.

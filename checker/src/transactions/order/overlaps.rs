@@ -5,8 +5,6 @@
 //! however long the history is. Each is sorted topologically. If two appenders overlap in that order, one
 //! must commit before the other takes its snapshot, and both options are tried depth first.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::time::Instant;
 
 use rustc_hash::FxHashMap;
@@ -15,6 +13,7 @@ use super::Seeker;
 use super::arrangement::Parts;
 use crate::history::OpId;
 use crate::transactions::digraph::Link;
+use crate::transactions::digraph::topological;
 use crate::transactions::transaction::Step;
 
 /// Why no order was found.
@@ -129,16 +128,12 @@ impl<'s, 'a> Component<'s, 'a> {
     /// Backtracks to the latest choice whose opposite is untried, and returns that opposite.
     fn take_back(&mut self, choices: &mut Vec<Choice>) -> Option<Choice> {
         loop {
-            let Choice {
-                first,
-                second,
-                is_last,
-            } = choices.pop()?;
-            self.leads[self.parts.commit(first)].pop();
-            if !is_last {
+            let choice = choices.pop()?;
+            self.leads[self.parts.commit(choice.first)].pop();
+            if !choice.is_last {
                 return Some(Choice {
-                    first: second,
-                    second: first,
+                    first: choice.second,
+                    second: choice.first,
                     is_last: true,
                 });
             }
@@ -158,22 +153,10 @@ impl<'s, 'a> Component<'s, 'a> {
     /// A topological order of the snapshots and commits, with ties broken by completion. `None` if there is a
     /// cycle.
     fn sorted(&self) -> Option<Vec<usize>> {
-        let mut waits = vec![0u32; self.leads.len()];
-        self.leads.iter().flatten().for_each(|&to| waits[to] += 1);
-        let turn = |part| Reverse((self.completed(part), part));
-        let mut free: BinaryHeap<_> = (0..waits.len())
-            .filter(|&part| waits[part] == 0)
-            .map(turn)
-            .collect();
-        let mut order = Vec::with_capacity(self.parts.of_transactions());
-        while let Some(Reverse((completed, part))) = free.pop() {
-            order.extend(completed.map(|_| part));
-            for &to in &self.leads[part] {
-                waits[to] -= 1;
-                free.extend((waits[to] == 0).then(|| turn(to)));
-            }
-        }
-        (order.len() == self.parts.of_transactions()).then_some(order)
+        let successors = |part: usize| self.leads[part].iter().copied();
+        let mut order = topological(self.leads.len(), successors, |part| self.completed(part))?;
+        order.retain(|&part| self.completed(part).is_some());
+        Some(order)
     }
 
     /// The first two appenders to one key that overlap in `order`, as a choice in completion order.

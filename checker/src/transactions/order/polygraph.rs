@@ -8,15 +8,14 @@
 //! it for good if no other choice is on the cycle. Taking a choice back leaves the order as it is, so the work stays near
 //! the places where the order of commits is wrong.
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Instant;
 
 use petgraph::unionfind::UnionFind;
-use rustc_hash::FxHashMap;
 
 use super::clauses::{Clauses, Literal};
 use crate::history::NEVER;
+use crate::transactions::digraph::topological;
 
 /// Memory limit for clauses, in 4-byte words, plus `WORDS_PER_NODE` for each node.
 const MOST_WORDS: usize = 16 << 20;
@@ -135,13 +134,14 @@ impl Polygraph {
         }
         // A node took effect before any of its successors completed, so it inherits their earliest deadline. This also
         // gives indeterminate transactions a deadline.
+        let successors = |at: usize| successors[at].iter().map(|&to| to as usize);
         let mut deadlines: Vec<u32> = self.nodes.iter().map(|node| node.completed).collect();
-        for &at in self.topological(&successors, |_| ())?.iter().rev() {
-            for &(from, _) in &self.nodes[at as usize].predecessors {
-                deadlines[from as usize] = deadlines[from as usize].min(deadlines[at as usize]);
+        for at in topological(count, successors, |_| ())?.into_iter().rev() {
+            for &(from, _) in &self.nodes[at].predecessors {
+                deadlines[from as usize] = deadlines[from as usize].min(deadlines[at]);
             }
         }
-        let mut order = self.topological(&successors, |at| {
+        let mut order = topological(count, successors, |at| {
             let node = &self.nodes[at];
             (!node.leaves.is_empty()).then_some((deadlines[at], node.completed))
         })?;
@@ -155,40 +155,9 @@ impl Polygraph {
         }
         let parts = self.independent_parts();
         let mut sizes = vec![0_u32; parts.len()];
-        order.iter().for_each(|&at| sizes[parts[at as usize]] += 1);
-        order.sort_by_key(|&at| (sizes[parts[at as usize]], parts[at as usize]));
-        Some(order)
-    }
-
-    fn topological<P: Ord>(
-        &self,
-        successors: &[Vec<u32>],
-        priority: impl Fn(usize) -> P,
-    ) -> Option<Vec<u32>> {
-        let mut waits: Vec<usize> = self.nodes.iter().map(|node| node.predecessors.len()).collect();
-        let mut ready = BinaryHeap::new();
-        let mut sources: Vec<_> = (0..waits.len())
-            .filter(|&at| waits[at] == 0)
-            .map(|at| (priority(at), at))
-            .collect();
-        // The nodes without predecessors stay in a sorted list, because they would make the heap large and slow.
-        sources.sort_unstable();
-        let mut sources = sources.into_iter().peekable();
-        let mut order = Vec::with_capacity(waits.len());
-        loop {
-            let source = sources.next_if(|source| ready.peek().is_none_or(|Reverse(next)| source < next));
-            let Some((_, at)) = source.or_else(|| ready.pop().map(|Reverse(next)| next)) else {
-                return (order.len() == waits.len()).then_some(order);
-            };
-            order.push(at as u32);
-            for &to in &successors[at] {
-                let to = to as usize;
-                waits[to] -= 1;
-                if waits[to] == 0 {
-                    ready.push(Reverse((priority(to), to)));
-                }
-            }
-        }
+        order.iter().for_each(|&at| sizes[parts[at]] += 1);
+        order.sort_by_key(|&at| (sizes[parts[at]], parts[at]));
+        Some(order.into_iter().map(|at| at as u32).collect())
     }
 
     /// Labels each node with its connected component, joined by edges or shared keys.
@@ -220,9 +189,6 @@ struct Search {
     current: Vec<u32>,
     replaced: Vec<u32>,
     clauses: Clauses,
-    /// For each variable, the two versions that it orders. Its positive literal means that they come in this order.
-    pairs: Vec<(u32, u32)>,
-    variables: FxHashMap<(u32, u32), Literal>,
     /// By node, the edge by which the running traversal reached it.
     reached: Vec<Option<(u32, Cause)>>,
     steps: usize,
@@ -240,8 +206,6 @@ impl Search {
             current: (0..graph.keys as u32).collect(),
             replaced: vec![0; graph.versions.len()],
             clauses: Clauses::default(),
-            pairs: Vec::new(),
-            variables: FxHashMap::default(),
             reached: vec![None; order.len()],
             steps: 0,
             order,
@@ -308,7 +272,7 @@ impl Search {
                 {
                     self.graph.nodes[at as usize].completed = time;
                 }
-                let literal = self.literal(read, found);
+                let literal = self.clauses.literal(read, found);
                 return Some(if swaps { !literal } else { literal });
             }
             for &version in &node.leaves {
@@ -319,24 +283,10 @@ impl Search {
         }
     }
 
-    /// The literal that puts one version before another.
-    fn literal(&mut self, first: u32, second: u32) -> Literal {
-        let pair = (first.min(second), first.max(second));
-        let literal = *self.variables.entry(pair).or_insert_with(|| {
-            self.pairs.push(pair);
-            self.clauses.add_variable()
-        });
-        if first < second { literal } else { !literal }
-    }
-
     /// The versions of a literal, in the order that it gives them.
     fn versions(&self, literal: Literal) -> (usize, usize) {
-        let (one, other) = self.pairs[literal.variable()];
-        if literal.is_positive() {
-            (one as usize, other as usize)
-        } else {
-            (other as usize, one as usize)
-        }
+        let (first, second) = self.clauses.pair(literal);
+        (first as usize, second as usize)
     }
 
     /// Adds the edges of a choice, or returns a clause that it violates.

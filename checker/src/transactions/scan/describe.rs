@@ -268,7 +268,7 @@ impl Core<'_> {
             };
             each.push(format!(
                 "{then}T{} ({} in line {}{maybe}) {}",
-                operation.id().0,
+                operation.id(),
                 operation.f(),
                 operation.line(),
                 did.join(" and ")

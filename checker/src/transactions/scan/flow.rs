@@ -37,15 +37,14 @@ pub(super) fn circular_flow(history: &History, scans: &ScanHistory) -> Option<Ve
         let (read, line) = (blocked[op], history.operation(*op).line());
         let names = writers(scans, read)
             .take(MOST_DESCRIBED)
-            .map(|it| format!("T{}", it.0));
+            .map(|it| format!("T{it}"));
         let more = if scans.sources(read).len() > MOST_DESCRIBED {
             " or a later one of these operations"
         } else {
             ""
         };
         format!(
-            "T{} (line {line}) found {}, which only {}{more} wrote",
-            op.0,
+            "T{op} (line {line}) found {}, which only {}{more} wrote",
             scans.show(read),
             Vec::from_iter(names).join(" or ")
         )

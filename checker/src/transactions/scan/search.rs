@@ -46,9 +46,6 @@ struct Search<'a> {
     /// By part, an estimate of when it took effect.
     times: Vec<u32>,
     clauses: Clauses,
-    /// By variable, the two parts in the order that its positive literal gives them.
-    pairs: Vec<(u32, u32)>,
-    variables: FxHashMap<(u32, u32), Literal>,
     /// The misses that had no way left, and the sources that were tried. In a support, they are numbered after the parts.
     dead_ends: Vec<(Miss, Vec<u32>)>,
     /// By reader and state, the sources to try besides the nearby ones.
@@ -78,8 +75,6 @@ pub(super) fn orders(
         times: estimate_times(history, &sequence),
         sequence,
         clauses: Clauses::default(),
-        pairs: Vec::new(),
-        variables: FxHashMap::default(),
         dead_ends: Vec::new(),
         distant: FxHashMap::default(),
         used: FxHashMap::default(),
@@ -127,12 +122,7 @@ impl Search<'_> {
                 return Err(Unordered::GivenUp);
             }
             let conflict = if let Some(literal) = self.clauses.next_to_apply() {
-                let (one, other) = self.pairs[literal.variable()];
-                let (from, to) = if literal.is_positive() {
-                    (one, other)
-                } else {
-                    (other, one)
-                };
+                let (from, to) = self.clauses.pair(literal);
                 self.require(from, to, Some(literal))
                     .or_else(|| self.clauses.propagate(literal))
             } else if let Some(miss) = self
@@ -185,20 +175,12 @@ impl Search<'_> {
     fn forget(&mut self) {
         self.sequence.retract(|_| false);
         self.clauses = Clauses::default();
-        self.pairs.clear();
-        self.variables.clear();
         self.dead_ends.clear();
     }
 
     fn require(&mut self, from: u32, to: u32, literal: Option<Literal>) -> Option<u32> {
         let (clause, parts) = self.sequence.require(from, to, literal)?;
         Some(self.clauses.add_conflict(clause, parts))
-    }
-
-    /// The literal that puts one part before another, if the pair has a variable.
-    fn literal(&self, (from, to): (u32, u32)) -> Option<Literal> {
-        let literal = *self.variables.get(&(from.min(to), from.max(to)))?;
-        Some(if from < to { literal } else { !literal })
     }
 
     /// Chooses the likeliest way to repair a miss, or returns a conflict if all are ruled out.
@@ -212,13 +194,19 @@ impl Search<'_> {
         let ways = self.ways.iter().copied();
         let best = ways
             .clone()
-            .filter(|&way| self.literal(way).is_none_or(|it| !self.clauses.is_true(!it)))
+            .filter(|&(from, to)| {
+                self.clauses
+                    .find(from, to)
+                    .is_none_or(|it| !self.clauses.is_true(!it))
+            })
             .max_by_key(|&(from, to)| {
                 let lead = i64::from(self.times[to as usize]) - i64::from(self.times[from as usize]);
                 if self.is_unused(from) { -lead.abs() } else { lead }
             });
         let Some((from, to)) = best else {
-            let clause = ways.filter_map(|way| self.literal(way)).collect();
+            let clause = ways
+                .filter_map(|(from, to)| self.clauses.find(from, to))
+                .collect();
             let mut support = Vec::from_iter([reader].into_iter().chain((writer != NONE).then_some(writer)));
             for (_, read, sources) in self.needs.clone() {
                 support.push((self.history.parts.len() + self.dead_ends.len()) as u32);
@@ -236,12 +224,8 @@ impl Search<'_> {
                 .or_default()
                 .push((from, self.history.part(reader).completed));
         }
-        let pair = (from.min(to), from.max(to));
-        let literal = *self.variables.entry(pair).or_insert_with(|| {
-            self.pairs.push(pair);
-            self.clauses.add_variable()
-        });
-        self.clauses.decide(if from < to { literal } else { !literal });
+        let literal = self.clauses.literal(from, to);
+        self.clauses.decide(literal);
         None
     }
 

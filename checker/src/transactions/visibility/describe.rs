@@ -126,21 +126,19 @@ impl Text<'_> {
                 self.actions(&[from, to].map(|id| (id, transactions.steps(id).len() - 1)))
             }
             Reason::Session(_) => format!(
-                "process {} ran T{} before T{}",
-                transactions.get(to).process,
-                from.0,
-                to.0
+                "process {} ran T{from} before T{to}",
+                transactions.get(to).process
             ),
             Reason::Read(read) => self.actions(&self.read_from(from, read)),
             Reason::List(read) => {
                 let read = self.actions(&self.read_from(from, read)[1..]);
-                format!("{read}, so T{} appended to it before T{}", from.0, to.0)
+                format!("{read}, so T{from} appended to it before T{to}")
             }
             Reason::Demand(number) => {
                 let demand = self.graph.demands[number as usize];
                 let value = |write| match (transactions.value(write).to_value(), accesses.are_operations) {
                     (value, true) => value.to_string(),
-                    (value, false) => format!("T{}'s {value}", accesses.writer(write).0),
+                    (value, false) => format!("T{}'s {value}", accesses.writer(write)),
                 };
                 let (old, new) = (
                     value(demand.write),
@@ -210,9 +208,9 @@ impl Text<'_> {
             text += &match (last.replace(id), accesses.are_operations) {
                 (Some(last), _) if last == id => " and".to_owned(),
                 (Some(last), true) if is_next(last) => ", then".to_owned(),
-                (Some(last), false) if is_next(last) => format!(", then T{} of the same process", id.0),
+                (Some(last), false) if is_next(last) => format!(", then T{id} of the same process"),
                 (_, true) => format!("{start}process {process}"),
-                (_, false) => format!("{start}T{}", id.0),
+                (_, false) => format!("{start}T{id}"),
             };
             let step = transactions
                 .steps(id)

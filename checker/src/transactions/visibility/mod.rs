@@ -52,19 +52,15 @@ pub(super) fn commit_order(
         }
         let order = sort::sort(&mut graph, budget)?;
         let found = &graph.contradictions;
-        Some(order.ok_or_else(|| {
-            (
-                rule,
-                Cases {
-                    count: found.len(),
-                    examples: found
-                        .iter()
-                        .take(MAX_EXAMPLES)
-                        .map(|case| describe::finding(&graph, case))
-                        .collect(),
-                },
-            )
-        }))
+        let cases = || {
+            let examples = found.iter().take(MAX_EXAMPLES);
+            let examples = examples.map(|case| describe::finding(&graph, case)).collect();
+            Cases {
+                count: found.len(),
+                examples,
+            }
+        };
+        Some(order.ok_or_else(|| (rule, cases())))
     };
     Some(decide(rule)?.map_err(|found| {
         let simpler = rule.simpler().iter().find_map(|&simpler| decide(simpler)?.err());

@@ -61,14 +61,12 @@ impl Streams<'_> {
         let answered = named.iter().map(|&op| self.history.operation(op));
         let answered = answered.filter(|operation| operation.outcome() != Outcome::Info);
         let complete: FxHashSet<OpId> = answered.clone().map(Operation::id).collect();
-        let Some(last) = answered.max_by_key(|operation| operation.record().completed) else {
+        let Some(last) = answered.max_by_key(|operation| operation.end()) else {
             return false;
         };
         let whole = Subhistories::whole(self.history);
         let packed = whole.moments(self.history, 0).only(|other| {
-            other.f() != "watch"
-                && other.key_word() == last.key_word()
-                && other.record().invoked < last.record().completed
+            other.f() != "watch" && other.key_word() == last.key_word() && other.start() < last.end()
         });
         let moments = Moments::some(self.history, &packed, &complete);
         matches!(

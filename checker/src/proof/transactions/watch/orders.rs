@@ -71,7 +71,7 @@ impl Streams<'_> {
                 trial.revision.get(op).map_or(has_room, its_turn) && trial.finds(&store, *op) && !too_soon()
             });
             writes.cold_sort_by_key(|op| {
-                let completed = self.history.operation(*op).record().completed;
+                let completed = self.history.operation(*op).end();
                 (Reverse(completed), trial.revision.contains_key(op))
             });
             if writes.len() == 1 || !writes.is_empty() && tried.insert(store.clone()) {

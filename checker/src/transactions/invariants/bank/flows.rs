@@ -97,15 +97,15 @@ impl Flows {
         let Some(flow) = self.accounts.get(account) else {
             return (Amount::ZERO, Amount::ZERO);
         };
-        let (surely_came, surely_went) = Flow::before(&flow.done, read.record().invoked);
-        let (may_have_come, may_have_gone) = Flow::before(&flow.begun, read.record().completed);
+        let (surely_came, surely_went) = Flow::before(&flow.done, read.start());
+        let (may_have_come, may_have_gone) = Flow::before(&flow.begun, read.end());
         (surely_came + may_have_gone, surely_went + may_have_come)
     }
 
     /// The last `most` transfers of an account that had completed when `read` began.
     pub(super) fn last(&self, account: &Value, read: Operation<'_>, most: usize) -> Vec<OpId> {
         let done = self.accounts.get(account).map_or(&[][..], |flow| &flow.done);
-        let count = done.partition_point(|moved| moved.at < read.record().invoked);
+        let count = done.partition_point(|moved| moved.at < read.start());
         done[count.saturating_sub(most)..count]
             .iter()
             .map(|moved| moved.by)
@@ -116,11 +116,7 @@ impl Flows {
 /// The change that a transfer makes to each of its accounts, or `None` if its input cannot be parsed.
 fn moved_by(transfer: Operation<'_>) -> Option<[(Value, Amount); 2]> {
     let input = transfer.input();
-    let fields = input.as_map()?;
-    let field = |name: &str| {
-        let mut found = fields.iter().filter(|(field, _)| field.as_str() == Some(name));
-        found.next().map(|(_, value)| value.clone())
-    };
+    let field = |name| input.field(name).cloned();
     let (from, to) = (by_name(field("from")?), by_name(field("to")?));
     let amount = Amount::of(&field("amount")?)?;
     let amount = if from == to { Amount::ZERO } else { amount };

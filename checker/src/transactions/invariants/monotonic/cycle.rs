@@ -142,8 +142,8 @@ fn scales<'n>(numbers: &'n Numbers<'_>) -> Scales<'n> {
             .or_default()
             .entry(by)
             .or_insert(Extent {
-                begin: operation.record().invoked.into(),
-                end: operation.record().completed.into(),
+                begin: operation.start().into(),
+                end: operation.end().into(),
             });
         let last_unknown = makers.get(key).and_then(|(known, unknown)| {
             let missing = number as usize - known.partition_point(|&made| made <= number);
@@ -191,7 +191,7 @@ fn say(numbers: &Numbers<'_>, scale: Scale<'_>, pair: [(OpId, Extent); 2]) -> St
         (later @ OpId(other), Extent { begin, .. }),
     ] = pair;
     match scale {
-        Scale::Time if end < numbers.history.operation(later).record().invoked.into() => {
+        Scale::Time if end < numbers.history.operation(later).start().into() => {
             format!("T{one} had completed when T{other} began")
         }
         Scale::Time => {

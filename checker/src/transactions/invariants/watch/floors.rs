@@ -440,9 +440,7 @@ impl Floors<'_> {
         let (operation, named) = (self.case.history.operation(op), self.witnesses(op));
         let (key, shows) = (operation.key().unwrap_or_default(), named[named.len() - 1]);
         let sentence = format!(
-            "T{} shows that T{} (cas {} of key {key}) took effect, but what that expected was never written",
-            shows.0,
-            op.0,
+            "T{shows} shows that T{op} (cas {} of key {key}) took effect, but what that expected was never written",
             operation.input()
         );
         Finding::new(Some(key), sentence, named)
@@ -493,29 +491,27 @@ impl Floors<'_> {
             key, found, writes, ..
         }) = self.access(op)
         else {
-            return format!("T{} reported changes up to revision {rev}", op.0);
+            return format!("T{op} reported changes up to revision {rev}");
         };
         let operation = self.case.history.operation(op);
         let who = match found.as_ref().filter(|_| !writes) {
-            Some(value) => format!("T{} (read {value} of key {key})", op.0),
-            None => format!("T{} ({} {} of key {key})", op.0, operation.f(), operation.input()),
+            Some(value) => format!("T{op} (read {value} of key {key})"),
+            None => format!("T{op} ({} {} of key {key})", operation.f(), operation.input()),
         };
         match reason {
             Reason::Reported(reporter) => {
                 format!("{who} took effect at revision {rev}{}", attribution(op, reporter))
             }
-            Reason::After(below) => format!("{who} began after T{} had completed", self.all[below.0].op.0),
-            Reason::Found(below) => format!("{who} found what T{} wrote", self.all[below.0].op.0),
+            Reason::After(below) => format!("{who} began after T{} had completed", self.all[below.0].op),
+            Reason::Found(below) => format!("{who} found what T{} wrote", self.all[below.0].op),
             Reason::Outlasted(_, reporter) => {
                 format!(
-                    "so {who} came after the change of that key at revision {rev}, which T{} reports",
-                    reporter.0
+                    "so {who} came after the change of that key at revision {rev}, which T{reporter} reports"
                 )
             }
             Reason::Unwatched(_, Span { from, until, by }) => format!(
-                "T{} watched from revision {from} up to {until} and did not report T{}, which must then be \
-                 later",
-                by.0, op.0
+                "T{by} watched from revision {from} up to {until} and did not report T{op}, which must then be \
+                 later"
             ),
         }
     }
@@ -524,6 +520,6 @@ impl Floors<'_> {
 fn attribution(op: OpId, reporter: OpId) -> String {
     match op == reporter {
         true => String::new(),
-        false => format!(", as T{} reports", reporter.0),
+        false => format!(", as T{reporter} reports"),
     }
 }

@@ -79,10 +79,7 @@ pub(super) fn explain(case: &Case<'_>, bounds: Bounds) -> Finding {
 fn say(case: &Case<'_>, op: OpId) -> String {
     if let Some(watch) = case.watches.iter().find(|watch| watch.by == op) {
         let (from, until) = (watch.from, watch.until());
-        return format!(
-            "T{} reported every change after revision {from} up to {until}",
-            op.0
-        );
+        return format!("T{op} reported every change after revision {from} up to {until}");
     }
     let operation = case.history.operation(op);
     let (key, f, input) = (
@@ -94,18 +91,16 @@ fn say(case: &Case<'_>, op: OpId) -> String {
         .revisions
         .iter()
         .find(|(written, _)| case.writes[*written] == op);
-    let did = match (Access::of(case, operation), reported) {
+    let did = match (
+        Access::of(case, operation).map(|it| (it.writes, it.found)),
+        reported,
+    ) {
         (_, Some((_, (rev, _)))) => format!("took effect at revision {rev}"),
-        (Some(Access { writes: true, .. }), _) => "has no known revision".to_owned(),
-        (
-            Some(Access {
-                found: Some(found), ..
-            }),
-            _,
-        ) => return format!("T{} read {found} of key {key}", op.0),
+        (Some((true, _)), _) => "has no known revision".to_owned(),
+        (Some((_, Some(found))), _) => return format!("T{op} read {found} of key {key}"),
         _ => "failed".to_owned(),
     };
-    format!("T{} ({f} {input} of key {key}) {did}", op.0)
+    format!("T{op} ({f} {input} of key {key}) {did}")
 }
 
 /// The value of a key, identified by its writer; `None` initially.
@@ -189,7 +184,7 @@ impl Part {
                 needs,
                 writes: access.writes,
                 rev: operation.told_rev().filter(|_| answered && access.writes),
-                by: Some(operation.record().completed).filter(|&at| answered && at != NEVER),
+                by: Some(operation.end()).filter(|&at| answered && at != NEVER),
             };
             part.steps.insert(operation.id(), step);
         }
@@ -211,7 +206,7 @@ impl Part {
             .filter(|watch| counts(&watch.by) && !watch.changes.is_empty());
         for watch in watches.clone() {
             budget.goes_on(watch.changes.len()).then_some(())?;
-            let completed = case.history.operation(watch.by).record().completed;
+            let completed = case.history.operation(watch.by).end();
             for (rev, key, value) in &watch.changes {
                 if let Some(step) = self.steps.get_mut(&case.writes[&(key.clone(), value.clone())]) {
                     step.rev = Some(*rev);
@@ -266,8 +261,7 @@ impl Part {
         self.steps
             .retain(|_, step| step.by.is_some() || blind.contains(&step.key));
         for (&op, step) in &self.steps {
-            self.moments
-                .push((case.history.operation(op).record().invoked, false, op));
+            self.moments.push((case.history.operation(op).start(), false, op));
             self.moments.extend(step.by.map(|by| (by, true, op)));
         }
         self.moments.sort_unstable();
@@ -389,12 +383,10 @@ fn mismatch(case: &Case<'_>, cas: Operation<'_>, left_out: &[Operation<'_>]) -> 
         Value::Nil => None,
         expected => Some(*case.writes.get(&(cas.key().unwrap_or_default(), expected))?),
     };
-    let since = held.map_or(0, |writer| case.history.operation(writer).record().invoked);
+    let since = held.map_or(0, |writer| case.history.operation(writer).start());
     let may_be_why = |write: &Operation<'_>| {
         let record = write.record();
-        write.outcome() != Outcome::Fail
-            && record.completed > since
-            && record.invoked < cas.record().completed
+        write.outcome() != Outcome::Fail && record.completed > since && record.invoked < cas.end()
     };
     (!left_out.iter().any(may_be_why)).then_some(Needs::AnythingBut(held))
 }
