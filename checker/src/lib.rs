@@ -97,3 +97,6 @@ pub use verdict::{
     Analysis, Anomaly, Asked, CasFail, CheckOptions, CoreOperation, Counterexample, CycleEdge, Explain,
     Limit, Linearization, ModelName, Prefix, Stand, Validity, Verdict, Violations, Visibility, Witness,
 };
+
+/// A set that numbers its elements in the order of their first insertion.
+type FxIndexSet<T> = indexmap::IndexSet<T, rustc_hash::FxBuildHasher>;

@@ -5,10 +5,12 @@
 use std::panic;
 use std::sync::{Mutex, MutexGuard};
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 
 use super::process::Request;
 use super::{Offer, Program, ProgramError};
+use crate::FxIndexSet;
 use crate::history::HistoryError;
 use crate::history::{Flaw, History, Moments, Operation, Outcome, Value};
 use crate::model::{Domain, General, Guarded, Invocation, Model, ModelFailure, Observed};
@@ -34,18 +36,16 @@ pub(super) enum Interruption {
 /// Interns JSON texts, giving each distinct text a number.
 #[derive(Default)]
 struct Texts {
-    numbers: FxHashMap<String, u32>,
-    texts: Vec<String>,
+    texts: FxIndexSet<String>,
     bytes: u64,
 }
 
 impl Texts {
     fn number(&mut self, text: String) -> u32 {
-        *self.numbers.entry(text).or_insert_with_key(|text| {
-            self.bytes += ENTRY + 2 * text.len() as u64;
-            self.texts.push(text.clone());
-            self.texts.len() as u32 - 1
-        })
+        let bytes = ENTRY + 2 * text.len() as u64;
+        let (number, is_new) = self.texts.insert_full(text);
+        self.bytes += if is_new { bytes } else { 0 };
+        number as u32
     }
 
     fn text(&self, number: u32) -> &str {
@@ -53,8 +53,10 @@ impl Texts {
     }
 
     fn list(&self, numbers: &[u32]) -> String {
-        let texts: Vec<&str> = numbers.iter().map(|&number| self.text(number)).collect();
-        format!("[{}]", texts.join(","))
+        format!(
+            "[{}]",
+            numbers.iter().map(|&number| self.text(number)).format(",")
+        )
     }
 }
 
@@ -71,9 +73,7 @@ pub(super) struct Cache<'p> {
     program: &'p mut Program,
     pub(super) init: Value,
     states: Texts,
-    /// Each operation's index in `operations`.
-    numbers: FxHashMap<Invocation, u32>,
-    operations: Vec<Invocation>,
+    operations: FxIndexSet<Invocation>,
     steps: FxHashMap<(u32, u32), Step>,
     /// The approximate size of `operations` and `steps`, in bytes.
     bytes: u64,
@@ -118,8 +118,7 @@ impl<'p> Cache<'p> {
             program,
             init,
             states,
-            numbers: FxHashMap::default(),
-            operations: Vec::new(),
+            operations: FxIndexSet::default(),
             steps: FxHashMap::default(),
             bytes: 0,
             memory_limit,
@@ -129,14 +128,11 @@ impl<'p> Cache<'p> {
     }
 
     fn number(&mut self, operation: &Invocation) -> u32 {
-        if let Some(&known) = self.numbers.get(operation) {
-            return known;
+        if let Some(known) = self.operations.get_index_of(operation) {
+            return known as u32;
         }
         self.bytes += 2 * (ENTRY + operation.input.bytes() as u64);
-        let number = self.operations.len() as u32;
-        self.operations.push(operation.clone());
-        self.numbers.insert(operation.clone(), number);
-        number
+        self.operations.insert_full(operation.clone()).0 as u32
     }
 
     fn request(&self, (state, operation): (u32, u32)) -> Request {

@@ -13,7 +13,6 @@ mod progress;
 mod unique_values;
 
 pub(crate) use budget::{Budget, Exhausted, Meter, available};
-pub(crate) use compile::catalogue::Catalogue;
 pub(crate) use compile::{Compile, compile_general};
 pub(crate) use decide::{Finding, Lead, MOMENTS_PER_MOVE, Room, explanation, is_illegal, search_one};
 pub(crate) use dfs::pruning::PLENTY;

@@ -2,9 +2,10 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::FxIndexSet;
 use crate::history::{History, NEVER, OpId, ProcessId, Word};
 use crate::model::{Domain, Invocation, Model, Observed};
-use crate::search::{Catalogue, Exhausted};
+use crate::search::Exhausted;
 use crate::sort::ColdSort;
 
 /// Whether an operation must take effect.
@@ -47,8 +48,8 @@ pub(crate) struct Program<'d, D: Domain> {
     /// For each process that stands for such an indeterminate operation, where it branches off its original process.
     pub(super) branches: Vec<Option<Branch>>,
     pub(super) keys: usize,
-    states: Catalogue<<D::Rules as Model>::State>,
-    classes: Catalogue<Invocation>,
+    states: FxIndexSet<<D::Rules as Model>::State>,
+    classes: FxIndexSet<Invocation>,
     steps: FxHashMap<(u32, u32), Option<u32>>,
     /// Approximate size of the cached states and steps, in bytes.
     pub(super) bytes: u64,
@@ -95,13 +96,13 @@ impl<'d, D: Domain> Program<'d, D> {
             processes: Vec::new(),
             branches: Vec::new(),
             keys: 0,
-            states: Catalogue::new(),
-            classes: Catalogue::new(),
+            states: FxIndexSet::default(),
+            classes: FxIndexSet::default(),
             steps: FxHashMap::default(),
             bytes: 0,
             effort: 0,
         };
-        let init = program.states.of(domain.rules().init());
+        let init = program.states.insert_full(domain.rules().init()).0 as u32;
         assert_eq!(init, 0, "every key begins in the first state");
         let mut processes: FxHashMap<ProcessId, usize> = FxHashMap::default();
         let mut keys: FxHashMap<Word, u32> = FxHashMap::default();
@@ -122,7 +123,7 @@ impl<'d, D: Domain> Program<'d, D> {
             let piece = Piece {
                 op,
                 key: *keys.entry(operation.key_word()).or_insert(next),
-                class: program.classes.of(call),
+                class: program.classes.insert_full(call).0 as u32,
                 need: if known { Need::Required } else { Need::Optional },
                 observes,
             };
@@ -148,8 +149,8 @@ impl<'d, D: Domain> Program<'d, D> {
     }
 
     /// The distinct invocations, indexed by class.
-    pub(super) fn classes(&self) -> &[Invocation] {
-        self.classes.things()
+    pub(super) fn classes(&self) -> &FxIndexSet<Invocation> {
+        &self.classes
     }
 
     /// Number of operations.
@@ -181,15 +182,15 @@ impl<'d, D: Domain> Program<'d, D> {
         if let Some(&known) = self.steps.get(&(state, class)) {
             return known;
         }
-        let call = &self.classes.things()[class as usize];
+        let call = &self.classes[class as usize];
         let rules = self.domain.rules();
-        let before = &self.states.things()[state as usize];
+        let before = &self.states[state as usize];
         let next = rules.step(before, call);
         let size = rules.size(next.as_ref().unwrap_or(before)) as u64;
         self.effort += 1 + size / WORD + call.length();
-        let known = self.states.things().len();
-        let next = next.map(|next| self.states.of(next));
-        self.bytes += STEP + size * (self.states.things().len() - known) as u64;
+        let known = self.states.len();
+        let next = next.map(|next| self.states.insert_full(next).0 as u32);
+        self.bytes += STEP + size * (self.states.len() - known) as u64;
         self.steps.insert((state, class), next);
         next
     }

@@ -15,6 +15,7 @@ use super::names::{Role, is_process, take_synonym, take_value, without_colons};
 use super::source::Source;
 use super::stamp::displayed;
 use super::{ReadOptions, Tuples, is_keyed_read, refuse_unsplit, unreadable};
+use crate::FxIndexSet;
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, History, HistoryError, ImportRules, Name, Nanos, Place, Process,
     ProcessId, RawEvent, Value, Word, merge, writes,
@@ -80,8 +81,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
         same: 0,
         log: Log::Unseen,
         order: Order::Same,
-        names: Vec::new(),
-        numbers: FxHashMap::default(),
+        names: FxIndexSet::default(),
         valueless: FxHashMap::default(),
         has_invocations: false,
     };
@@ -161,9 +161,7 @@ struct Line<'a> {
     log: Log,
     order: Order,
     /// The interned function names of buffered events.
-    names: Vec<Name>,
-    /// The position of each of `names`.
-    numbers: FxHashMap<Name, u32>,
+    names: FxIndexSet<Name>,
     /// The open writes whose invocation has no `:value`. Their completion must have one.
     valueless: FxHashMap<Process, Spot>,
     has_invocations: bool,
@@ -312,10 +310,7 @@ impl Line<'_> {
         let index = event.index;
         let event = match event.process {
             Process::Client(process) if is_plain => {
-                let f = *self.numbers.entry(event.f.clone()).or_insert_with(|| {
-                    self.names.push(event.f.clone());
-                    self.names.len() as u32 - 1
-                });
+                let f = self.names.insert_full(event.f.clone()).0 as u32;
                 let pool = &mut self.builder.history.pool;
                 let (key, value) = (pool.add_key(event.key), pool.add_for(&event.f, event.value));
                 Buffered::Plain {

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use rustc_hash::FxHashMap;
-
 use super::course::{of_course, put_as_cas};
 use super::omissions::Omissions;
 use super::operation::{
@@ -12,6 +10,7 @@ use super::operation::{
 };
 use super::row::{Row, is_zero};
 use super::texts::{self, Types, is_number};
+use crate::FxIndexSet;
 use crate::history::replies::may_read_nil;
 use crate::history::{
     Builder, COUNTED_VERSIONS, Event, EventKind, Flaw, Form, Header, History, HistoryError, ImportRules,
@@ -27,7 +26,7 @@ pub(super) struct Timeline {
     builder: Builder,
     entries: Vec<Entry>,
     /// Interned function names, errors and nodes.
-    texts: FxHashMap<String, u32>,
+    texts: FxIndexSet<String>,
     /// Whether the entries are pairs of an invocation and its completion.
     is_paired: bool,
     /// Whether any operation has a return time, or a status that explains why it has none.
@@ -74,7 +73,7 @@ impl Timeline {
         Timeline {
             builder,
             entries: Vec::new(),
-            texts: FxHashMap::default(),
+            texts: FxIndexSet::default(),
             is_paired: false,
             has_return: false,
             has_times: None,
@@ -292,13 +291,11 @@ impl Timeline {
     }
 
     fn text(&mut self, text: &str) -> u32 {
-        if let Some(&known) = self.texts.get(text) {
-            return known;
+        if let Some(known) = self.texts.get_index_of(text) {
+            return known as u32;
         }
-        let number = self.texts.len() as u32;
         self.builder.unpooled += text.len() + 64;
-        self.texts.insert(text.to_owned(), number);
-        number
+        self.texts.insert_full(text.to_owned()).0 as u32
     }
 
     fn push(&mut self, entry: Entry) -> Result<(), HistoryError> {
@@ -311,19 +308,15 @@ impl Timeline {
     /// a string. Values become strings if the history has `append` operations. Keys and values also become strings if
     /// they appear in quotes inside collections.
     pub(super) fn with_strings(mut self) -> Timeline {
-        let names: FxHashMap<u32, &str> = self
-            .texts
-            .iter()
-            .map(|(text, &number)| (number, &**text))
-            .collect();
+        let name = |entry: &Entry| self.texts[entry.f as usize].as_str();
         let (pool, mut keys, mut values) =
             (&mut self.builder.history.pool, Types::default(), Types::default());
         for entry in &self.entries {
-            texts::see(names[&entry.f], &pool.value(entry.value), &mut keys, &mut values);
+            texts::see(name(entry), &pool.value(entry.value), &mut keys, &mut values);
         }
-        let has_strings = values.are_strings() || self.texts.contains_key("append");
+        let has_strings = values.are_strings() || self.texts.contains("append");
         for entry in &mut self.entries {
-            let has_strings = has_strings && !matches!(names[&entry.f], "delete" | "del");
+            let has_strings = has_strings && !matches!(name(entry), "delete" | "del");
             for (word, is_string) in [
                 (&mut entry.key, keys.are_strings()),
                 (&mut entry.value, has_strings),
@@ -429,10 +422,7 @@ impl Timeline {
     }
 
     fn build(mut self) -> Result<History, HistoryError> {
-        let mut texts = vec![""; self.texts.len()];
-        for (text, &number) in &self.texts {
-            texts[number as usize] = text;
-        }
+        let text = |number: u32| self.texts[number as usize].as_str();
         let (origin, unit) = scale(&self.entries, self.unit);
         self.builder.history.scale = (self.has_times == Some(true)).then(|| TimeScale {
             is_named: self.unit == Some(unit),
@@ -443,7 +433,7 @@ impl Timeline {
             let time = entry.time.since(origin).nanos(unit);
             let out_of_range = || Flaw::TooMuch("the times span more than 64 bits");
             let time: Nanos = time.ok_or_else(|| self.builder.malformed(line, out_of_range()))?;
-            let f = texts[entry.f as usize];
+            let f = text(entry.f);
             let Actor::Client(process) = entry.actor else {
                 let value = self.builder.history.pool.value(entry.value);
                 let event = Event::of_nemesis(self.builder.next_index(), time, kind, f, value);
@@ -465,10 +455,10 @@ impl Timeline {
                 f,
                 key: entry.key,
                 value,
-                error: entry.error.map(|error| texts[error as usize]),
+                error: entry.error.map(text),
                 current: entry.current,
                 rev: entry.rev,
-                node: entry.node.map(|node| texts[node as usize]),
+                node: entry.node.map(text),
                 intended: None,
             })?;
             self.builder.check_memory(line)?;

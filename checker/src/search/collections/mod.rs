@@ -7,6 +7,7 @@
 
 mod counter;
 mod queue;
+mod remaining;
 mod set;
 mod timeline;
 

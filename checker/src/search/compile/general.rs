@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use super::Compile;
-use super::catalogue::Catalogue;
+use crate::FxIndexSet;
 use crate::history::{History, Moments, OpId, Value};
 use crate::model::{Domain, General, Invocation, Model, Observed, needed};
 use crate::search::problem::{Call, CallId, ClassId, DynMachine, Need, Packed, Problem, Shape, StateId};
@@ -97,7 +97,7 @@ fn is_in_vain<D: Domain>(
 /// A model with interned states and memoized steps.
 pub(crate) struct Interned<'m, M: Model> {
     model: &'m M,
-    states: Catalogue<M::State>,
+    states: FxIndexSet<M::State>,
     operations: Vec<Invocation>,
     steps: FxHashMap<(StateId, ClassId), Option<StateId>>,
     /// The approximate size of the states, in bytes.
@@ -114,11 +114,9 @@ const STEP: u64 = 2 * size_of::<((StateId, ClassId), Option<StateId>)>() as u64;
 
 impl<'m, M: Model> Interned<'m, M> {
     fn new(model: &'m M) -> Self {
-        let mut states = Catalogue::new();
-        states.of(model.init());
         Interned {
             model,
-            states,
+            states: FxIndexSet::from_iter([model.init()]),
             operations: Vec::new(),
             steps: FxHashMap::default(),
             bytes: 0,
@@ -142,13 +140,13 @@ impl<M: Model> DynMachine for Interned<'_, M> {
             return known;
         }
         let operation = &self.operations[class.0 as usize];
-        let before = &self.states.things()[state.0 as usize];
+        let before = &self.states[state.0 as usize];
         let next = self.model.step(before, operation);
         let size = self.model.size(next.as_ref().unwrap_or(before)) as u64;
         self.effort += 1 + size / WORD + operation.length();
-        let known = self.states.things().len();
-        let next = next.map(|next| StateId(self.states.of(next)));
-        self.bytes += size * (self.states.things().len() - known) as u64;
+        let known = self.states.len();
+        let next = next.map(|next| StateId(self.states.insert_full(next).0 as u32));
+        self.bytes += size * (self.states.len() - known) as u64;
         self.steps.insert((state, class), next);
         next
     }

@@ -1,6 +1,5 @@
 //! Compiles the operations of a subhistory into a [`Problem`], in which states and operations are small numbers.
 
-pub(super) mod catalogue;
 mod general;
 mod register;
 mod register_machine;

@@ -4,6 +4,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::register_machine::{Effect, RegisterMachine, Revisions, Versioned};
 use super::text::{Beginnings, Growth, Piece, Spine, TextHash, Texts};
+use crate::FxIndexSet;
 use crate::history::{History, Moments, OpId, Operation, Outcome, Value, Word};
 use crate::model::{Function, RegisterRules, appended, gone_at, is_mismatch};
 use crate::search::numbering::Numbering;
@@ -25,8 +26,7 @@ struct Compiler<'h> {
     pairs: FxHashMap<Value, StateId>,
     next_value: u32,
     effects: Vec<Effect>,
-    versioned: Vec<Versioned>,
-    versions: FxHashMap<Versioned, u32>,
+    versioned: FxIndexSet<Versioned>,
     /// The classes that involve each value.
     about: Vec<About>,
     /// The classes of exchanges, in one linked list per expected value.
@@ -121,11 +121,9 @@ pub(crate) fn compile_register(
     let growth = compiler.growth(&calls, &packed);
     let longest = growth.as_ref().and_then(|_| compiler.longest());
     let beginnings = compiler.beginnings();
-    let revisions = compiler.revisions.then(|| {
-        let mut revisions = Revisions::default();
-        revisions.number(init, rules.first_rev());
-        revisions
-    });
+    let revisions = compiler
+        .revisions
+        .then(|| Revisions::from_iter([(init, rules.first_rev())]));
     let machine = RegisterMachine {
         effects: compiler.effects,
         versioned: compiler.versioned,
@@ -172,8 +170,7 @@ impl<'h> Compiler<'h> {
             pairs: FxHashMap::default(),
             next_value: 0,
             effects: Vec::with_capacity(most),
-            versioned: Vec::new(),
-            versions: FxHashMap::default(),
+            versioned: FxIndexSet::default(),
             about: Vec::with_capacity(most),
             exchanges: Vec::with_capacity(most),
             classes: FxHashMap::default(),
@@ -286,12 +283,7 @@ impl<'h> Compiler<'h> {
     }
 
     fn versioned(&mut self, versioned: Versioned) -> Effect {
-        let next = self.versioned.len() as u32;
-        let place = *self.versions.entry(versioned).or_insert(next);
-        if place == next {
-            self.versioned.push(versioned);
-        }
-        Effect::Versioned(place)
+        Effect::Versioned(self.versioned.insert_full(versioned).0 as u32)
     }
 
     fn class(&mut self, effect: Effect, own: bool) -> ClassId {

@@ -2,9 +2,8 @@
 
 mod append_only;
 
-use rustc_hash::FxHashMap;
-
 use super::text::{Beginnings, Growth, Piece, TextHash, Texts};
+use crate::FxIndexSet;
 use crate::model::is_at;
 use crate::search::problem::{Blocks, ClassId, Machine, Observes, Problem, Shape, StateId};
 
@@ -54,7 +53,7 @@ pub(super) enum Versioned {
 #[derive(Debug)]
 pub(crate) struct RegisterMachine {
     pub(super) effects: Vec<Effect>,
-    pub(super) versioned: Vec<Versioned>,
+    pub(super) versioned: FxIndexSet<Versioned>,
     pub(super) init: StateId,
     pub(super) pieces: Vec<Piece>,
     pub(super) texts: Texts,
@@ -78,22 +77,7 @@ pub(crate) enum Grown {
 const LOST: StateId = StateId(u32::MAX);
 
 /// Interns (value, revision) pairs as states.
-#[derive(Debug, Default)]
-pub(super) struct Revisions {
-    states: Vec<(StateId, Option<i64>)>,
-    numbers: FxHashMap<(StateId, Option<i64>), StateId>,
-}
-
-impl Revisions {
-    pub(super) fn number(&mut self, value: StateId, rev: Option<i64>) -> StateId {
-        let next = StateId(self.states.len() as u32);
-        let number = *self.numbers.entry((value, rev)).or_insert(next);
-        if number == next {
-            self.states.push((value, rev));
-        }
-        number
-    }
-}
+pub(super) type Revisions = FxIndexSet<(StateId, Option<i64>)>;
 
 impl Machine for RegisterMachine {
     const COMMON: bool = true;
@@ -221,7 +205,7 @@ impl RegisterMachine {
     }
 
     fn step_with_revision(&mut self, state: StateId, class: ClassId) -> Option<StateId> {
-        let (value, rev) = self.revisions.as_ref().expect("asked by the caller").states[state.0 as usize];
+        let (value, rev) = self.revisions.as_ref().expect("asked by the caller")[state.0 as usize];
         let (value, rev) = match self.effects[class.0 as usize] {
             Effect::Reads(seen) => (value == seen).then_some((value, rev))?,
             Effect::Differs(expected) => (value != expected).then_some((value, rev))?,
@@ -249,11 +233,7 @@ impl RegisterMachine {
                 Versioned::Appends { piece, reported_rev } => (self.append(value, piece), reported_rev),
             },
         };
-        Some(
-            self.revisions
-                .as_mut()
-                .expect("asked by the caller")
-                .number(value, rev),
-        )
+        let revisions = self.revisions.as_mut().expect("asked by the caller");
+        Some(StateId(revisions.insert_full((value, rev)).0 as u32))
     }
 }

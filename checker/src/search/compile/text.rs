@@ -139,7 +139,7 @@ impl Texts {
 pub(crate) struct Spine<'h> {
     text: &'h str,
     /// The hash of each prefix, indexed by length.
-    hashes: Vec<TextHash>,
+    pub(super) hashes: Vec<TextHash>,
 }
 
 impl<'h> Spine<'h> {

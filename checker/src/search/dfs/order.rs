@@ -41,22 +41,15 @@ pub(crate) fn order<M: Machine>(problem: &mut Problem<M>, steps: &[Step]) -> Vec
                     !places.waiting.contains(&call),
                     "what left no trace has a place before step {at}"
                 );
+                continue;
             }
-            Taken::Call(call) => {
-                order.push(problem.call(call).op);
-                state = problem
-                    .machine
-                    .step(state, class)
-                    .expect("the search took this step");
-            }
-            Taken::Optional(class) => {
-                order.push(problem.call(places.first_of(class)).op);
-                state = problem
-                    .machine
-                    .step(state, class)
-                    .expect("the search took this step");
-            }
+            Taken::Call(call) => order.push(problem.call(call).op),
+            Taken::Optional(class) => order.push(problem.call(places.first_of(class)).op),
         }
+        state = problem
+            .machine
+            .step(state, class)
+            .expect("the search took this step");
     }
     order
 }

@@ -2,6 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
+use crate::FxIndexSet;
 use crate::search::problem::ClassId;
 
 /// An interned count of the operations used from each class. Operations of one class are interchangeable, and the
@@ -17,8 +18,7 @@ impl UsageId {
 /// The table of interned usages.
 #[derive(Debug)]
 pub(crate) struct Usages {
-    counts: Vec<Counts>,
-    numbers: FxHashMap<Counts, UsageId>,
+    counts: FxIndexSet<Counts>,
     more: FxHashMap<(UsageId, ClassId), UsageId>,
 }
 
@@ -27,10 +27,8 @@ type Counts = Box<[(ClassId, u32)]>;
 
 impl Default for Usages {
     fn default() -> Self {
-        let nothing = Counts::default();
         Usages {
-            counts: vec![nothing.clone()],
-            numbers: FxHashMap::from_iter([(nothing, UsageId::NOTHING)]),
+            counts: FxIndexSet::from_iter([Counts::default()]),
             more: FxHashMap::default(),
         }
     }
@@ -60,12 +58,7 @@ impl Usages {
             Ok(at) => counts[at].1 += 1,
             Err(at) => counts.insert(at, (class, 1)),
         }
-        let counts: Counts = counts.into();
-        let next = UsageId(self.counts.len() as u32);
-        let number = *self.numbers.entry(counts.clone()).or_insert(next);
-        if number == next {
-            self.counts.push(counts);
-        }
+        let number = UsageId(self.counts.insert_full(counts.into()).0 as u32);
         self.more.insert((usage, class), number);
         number
     }

@@ -14,6 +14,7 @@ use super::operations::{Counter, Entry};
 use super::subsets::{Group, Step, Subsets};
 use crate::history::{NEVER, OpId};
 use crate::search::budget::{Exhausted, Meter};
+use crate::search::collections::remaining::Remaining;
 use crate::sort::ColdSort;
 
 /// How indeterminate adds are accounted for.
@@ -60,46 +61,6 @@ pub(super) fn sweep(counter: &Counter, mode: Mode, meter: &mut Meter<'_>) -> Out
 enum Stop {
     Stuck,
     Exhausted(Exhausted),
-}
-
-/// The entries that are not linearized, in a fixed order. Entries are restored in the reverse order of their removal.
-struct Remaining {
-    /// The previous and next index of each entry. The last pair is the head of the list.
-    links: Vec<(u32, u32)>,
-}
-
-impl Remaining {
-    fn new(count: usize, order: impl IntoIterator<Item = u32>) -> Remaining {
-        let mut links = vec![(0, 0); count + 1];
-        let mut last = count as u32;
-        for at in order.into_iter().chain([count as u32]) {
-            links[last as usize].1 = at;
-            links[at as usize].0 = last;
-            last = at;
-        }
-        Remaining { links }
-    }
-
-    fn iter(&self) -> impl Iterator<Item = u32> {
-        let head = self.links.len() as u32 - 1;
-        let mut at = head;
-        iter::from_fn(move || {
-            at = self.links[at as usize].1;
-            (at != head).then_some(at)
-        })
-    }
-
-    fn remove(&mut self, at: u32) {
-        let (previous, next) = self.links[at as usize];
-        self.links[previous as usize].1 = next;
-        self.links[next as usize].0 = previous;
-    }
-
-    fn restore(&mut self, at: u32) {
-        let (previous, next) = self.links[at as usize];
-        self.links[previous as usize].1 = at;
-        self.links[next as usize].0 = at;
-    }
 }
 
 /// The adds of one amount.

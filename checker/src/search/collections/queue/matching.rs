@@ -23,6 +23,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::items::{EMPTY, End, Queue};
 use crate::history::NEVER;
 use crate::search::budget::{Exhausted, Meter};
+use crate::search::collections::remaining::Remaining;
 
 /// The result of the search.
 pub(super) enum Matching {
@@ -61,44 +62,6 @@ const HIGHEST_COST: f64 = 32.0;
 /// The cost of listing one state's moves, in moves of the general search.
 const STEPS_PER_STATE: u64 = 8;
 const STEPS_PER_LOOK: u64 = 512;
-
-/// A linked list of indexes. Removed entries must be restored in reverse order.
-struct Remaining {
-    /// The list is circular, and its head is the last entry.
-    next: Vec<u32>,
-    previous: Vec<u32>,
-}
-
-impl Remaining {
-    fn of(places: impl Iterator<Item = u32>, count: usize) -> Remaining {
-        let (mut next, mut previous) = (vec![0; count + 1], vec![0; count + 1]);
-        let mut last = count as u32;
-        for place in places.chain([last]) {
-            (next[last as usize], previous[place as usize]) = (place, last);
-            last = place;
-        }
-        Remaining { next, previous }
-    }
-
-    fn iter(&self) -> impl Iterator<Item = u32> {
-        let head = self.next.len() as u32 - 1;
-        let places = std::iter::successors(Some(head), |&place| Some(self.next[place as usize]));
-        places.skip(1).take_while(move |&place| place != head)
-    }
-
-    fn set(&mut self, place: u32, is_there: bool) {
-        let (previous, next) = (self.previous[place as usize], self.next[place as usize]);
-        self.next[previous as usize] = if is_there { place } else { next };
-        self.previous[next as usize] = if is_there { place } else { previous };
-    }
-
-    /// Replaces `old`, which is in the list, with `new`, which is not.
-    fn replace(&mut self, old: u32, new: u32) {
-        self.previous[new as usize] = self.previous[old as usize];
-        self.next[new as usize] = self.next[old as usize];
-        self.set(new, true);
-    }
-}
 
 struct Search<'a> {
     queue: &'a Queue,
@@ -209,9 +172,9 @@ impl<'a> Search<'a> {
         Search {
             queue,
             elements,
-            enqueues: Remaining::of(required.into_iter(), enqueues.len()),
-            dequeues: Remaining::of(firsts, dequeues.len()),
-            empties: Remaining::of(empties, dequeues.len()),
+            enqueues: Remaining::new(enqueues.len(), required),
+            dequeues: Remaining::new(dequeues.len(), firsts),
+            empties: Remaining::new(dequeues.len(), empties),
             optional,
             removals: 0,
             dequeued: Vec::new(),

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use super::{Grown, RegisterMachine};
+use crate::search::compile::text::Spine;
 use crate::search::compile::text::TextHash;
 use crate::search::problem::{Blocks, CallId, NEVER, Need, Problem, Span};
 
@@ -30,11 +31,7 @@ pub(crate) fn decide(problem: &Problem<RegisterMachine>) -> Blocks {
     }
     let spans = problem.spans();
     let length = longest.len();
-    let mut hashes = vec![TextHash::EMPTY];
-    for byte in longest.bytes() {
-        let last = *hashes.last().expect("the empty beginning is there");
-        hashes.push(last.then(std::iter::once(byte)));
-    }
+    let hashes = Spine::of(longest).hashes;
     // Reads by length, and appends by what they append.
     let mut reads: Vec<Vec<CallId>> = vec![Vec::new(); length + 1];
     let mut pieces: FxHashMap<TextHash, VecDeque<CallId>> = FxHashMap::default();
