@@ -29,7 +29,9 @@ pub use visibility::Visibility;
 /// forbid: a failing history violates the model, but a passing one may violate it too. For registers, whose version
 /// order is only partly known, the same holds for every model between read uncommitted and consistent view.
 /// Read atomic, causal, prefix, snapshot isolation and stronger models are decided exactly.
-#[derive(Clone, Copy, Debug, Display, PartialEq, Eq, Hash, Serialize, IntoStaticStr, VariantArray)]
+#[derive(
+    Clone, Copy, Debug, Display, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, IntoStaticStr, VariantArray,
+)]
 #[strum(serialize_all = "kebab-case")]
 #[serde(into = "&str")]
 #[allow(missing_docs, reason = "the names are those of the papers above")]
