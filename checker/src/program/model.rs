@@ -5,11 +5,14 @@
 use std::panic;
 use std::sync::{Mutex, MutexGuard};
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 
 use super::process::Request;
 use super::{Offer, Program, ProgramError};
-use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
+use crate::FxIndexSet;
+use crate::history::HistoryError;
+use crate::history::{Flaw, History, Moments, Operation, Outcome, Value};
 use crate::model::{Domain, General, Guarded, Invocation, Model, ModelFailure, Observed};
 use crate::search::{Compile, DynMachine, Problem, compile_general};
 use crate::sort::ColdSort;
@@ -33,18 +36,16 @@ pub(super) enum Interruption {
 /// Interns JSON texts, giving each distinct text a number.
 #[derive(Default)]
 struct Texts {
-    numbers: FxHashMap<String, u32>,
-    texts: Vec<String>,
+    texts: FxIndexSet<String>,
     bytes: u64,
 }
 
 impl Texts {
     fn number(&mut self, text: String) -> u32 {
-        *self.numbers.entry(text).or_insert_with_key(|text| {
-            self.bytes += ENTRY + 2 * text.len() as u64;
-            self.texts.push(text.clone());
-            self.texts.len() as u32 - 1
-        })
+        let bytes = ENTRY + 2 * text.len() as u64;
+        let (number, is_new) = self.texts.insert_full(text);
+        self.bytes += if is_new { bytes } else { 0 };
+        number as u32
     }
 
     fn text(&self, number: u32) -> &str {
@@ -52,8 +53,10 @@ impl Texts {
     }
 
     fn list(&self, numbers: &[u32]) -> String {
-        let texts: Vec<&str> = numbers.iter().map(|&number| self.text(number)).collect();
-        format!("[{}]", texts.join(","))
+        format!(
+            "[{}]",
+            numbers.iter().map(|&number| self.text(number)).format(",")
+        )
     }
 }
 
@@ -70,9 +73,7 @@ pub(super) struct Cache<'p> {
     program: &'p mut Program,
     pub(super) init: Value,
     states: Texts,
-    /// Each operation's index in `operations`.
-    numbers: FxHashMap<Invocation, u32>,
-    operations: Vec<Invocation>,
+    operations: FxIndexSet<Invocation>,
     steps: FxHashMap<(u32, u32), Step>,
     /// The approximate size of `operations` and `steps`, in bytes.
     bytes: u64,
@@ -86,24 +87,13 @@ fn operation_json(operation: &Invocation) -> String {
         serde_json::Value::from(&*operation.f),
         operation.input.json_text(),
     );
-    match &operation.result {
-        Observed::Ok(result, _) => {
-            format!(
-                r#"{{"type":"ok","f":{f},"value":{value},"result":{}}}"#,
-                result.json_text()
-            )
-        }
-        Observed::Mismatch(current) => {
-            let result = current
-                .as_ref()
-                .map(|current| format!(r#","result":{}"#, current.json_text()));
-            format!(
-                r#"{{"type":"fail","f":{f},"value":{value}{}}}"#,
-                result.unwrap_or_default()
-            )
-        }
-        Observed::Unknown => format!(r#"{{"type":"info","f":{f},"value":{value}}}"#),
-    }
+    let (kind, result) = match &operation.result {
+        Observed::Ok(result, _) => ("ok", Some(result)),
+        Observed::Mismatch(current) => ("fail", current.as_ref()),
+        Observed::Unknown => ("info", None),
+    };
+    let result = result.map_or_else(String::new, |it| format!(r#","result":{}"#, it.json_text()));
+    format!(r#"{{"type":"{kind}","f":{f},"value":{value}{result}}}"#)
 }
 
 fn observes(reads: &[String], operation: &Invocation) -> bool {
@@ -128,8 +118,7 @@ impl<'p> Cache<'p> {
             program,
             init,
             states,
-            numbers: FxHashMap::default(),
-            operations: Vec::new(),
+            operations: FxIndexSet::default(),
             steps: FxHashMap::default(),
             bytes: 0,
             memory_limit,
@@ -139,14 +128,11 @@ impl<'p> Cache<'p> {
     }
 
     fn number(&mut self, operation: &Invocation) -> u32 {
-        if let Some(&known) = self.numbers.get(operation) {
-            return known;
+        if let Some(known) = self.operations.get_index_of(operation) {
+            return known as u32;
         }
         self.bytes += 2 * (ENTRY + operation.input.bytes() as u64);
-        let number = self.operations.len() as u32;
-        self.operations.push(operation.clone());
-        self.numbers.insert(operation.clone(), number);
-        number
+        self.operations.insert_full(operation.clone()).0 as u32
     }
 
     fn request(&self, (state, operation): (u32, u32)) -> Request {
@@ -347,18 +333,17 @@ impl<'c, 'p> ProgramDomain<'c, 'p> {
         let known = locked(cache);
         let reads = (!known.has_branched).then(|| known.program.greeting.reads.clone());
         let checks_mismatches = known.program.offers(Offer::Mismatch);
-        ProgramDomain(General {
-            name: ModelName::Program.as_str(),
-            model: Guarded::new(Remote {
-                cache,
-                reads,
-                checks_mismatches,
-            }),
-            functions: &[],
-            flaw: |_| None,
-            init: known.init.clone(),
-            collection: None,
-        })
+        let model = Remote {
+            cache,
+            reads,
+            checks_mismatches,
+        };
+        ProgramDomain(General::new(
+            ModelName::Program.as_str(),
+            model,
+            &[],
+            known.init.clone(),
+        ))
     }
 }
 
@@ -390,7 +375,7 @@ impl<'c, 'p> Domain for ProgramDomain<'c, 'p> {
         }))
     }
 
-    fn validate(&self, _history: &History) -> Result<(), (OpId, Flaw)> {
+    fn validate(&self, _history: &History) -> Result<(), HistoryError> {
         Ok(())
     }
 

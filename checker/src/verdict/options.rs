@@ -3,7 +3,9 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use super::transaction_options::TransactionOptions;
 use crate::history::{History, Value};
@@ -91,6 +93,7 @@ pub enum CasFail {
     Clone,
     Copy,
     Debug,
+    Display,
     PartialEq,
     Eq,
     Hash,
@@ -98,9 +101,8 @@ pub enum CasFail {
     Ord,
     Serialize,
     Deserialize,
-    strum::Display,
-    strum::IntoStaticStr,
-    strum::VariantArray,
+    IntoStaticStr,
+    VariantArray,
 )]
 #[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "kebab-case")]
@@ -152,7 +154,7 @@ pub enum ModelName {
 
 impl ModelName {
     /// Every model, in display order.
-    pub const ALL: &'static [ModelName] = <Self as strum::VariantArray>::VARIANTS;
+    pub const ALL: &'static [ModelName] = Self::VARIANTS;
 
     /// Whether operations are transactions, checked by [`crate::transactions`].
     pub fn is_transactional(self) -> bool {
@@ -203,8 +205,8 @@ impl FromStr for ModelName {
         };
         let found = ModelName::ALL.iter().find(|model| model.as_str() == ours);
         found.copied().ok_or_else(|| {
-            let known: Vec<&str> = ModelName::ALL.iter().map(|model| model.as_str()).collect();
-            format!("unknown model {name:?}; known models: {}", known.join(", "))
+            let known = ModelName::ALL.iter().format(", ");
+            format!("unknown model {name:?}; known models: {known}")
         })
     }
 }

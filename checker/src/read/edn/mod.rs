@@ -7,6 +7,7 @@ pub(super) mod parser;
 
 use std::io::Read;
 
+use itertools::Itertools;
 use rustc_hash::FxHashMap;
 
 use super::jsonl::{header_of, in_lower_case};
@@ -14,6 +15,7 @@ use super::names::{Role, is_process, take_synonym, take_value, without_colons};
 use super::source::Source;
 use super::stamp::displayed;
 use super::{ReadOptions, Tuples, is_keyed_read, refuse_unsplit, unreadable};
+use crate::FxIndexSet;
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, History, HistoryError, ImportRules, Name, Nanos, Place, Process,
     ProcessId, RawEvent, Value, Word, merge, writes,
@@ -79,8 +81,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
         same: 0,
         log: Log::Unseen,
         order: Order::Same,
-        names: Vec::new(),
-        numbers: FxHashMap::default(),
+        names: FxIndexSet::default(),
         valueless: FxHashMap::default(),
         has_invocations: false,
     };
@@ -160,9 +161,7 @@ struct Line<'a> {
     log: Log,
     order: Order,
     /// The interned function names of buffered events.
-    names: Vec<Name>,
-    /// The position of each of `names`.
-    numbers: FxHashMap<Name, u32>,
+    names: FxIndexSet<Name>,
     /// The open writes whose invocation has no `:value`. Their completion must have one.
     valueless: FxHashMap<Process, Spot>,
     has_invocations: bool,
@@ -311,10 +310,7 @@ impl Line<'_> {
         let index = event.index;
         let event = match event.process {
             Process::Client(process) if is_plain => {
-                let f = *self.numbers.entry(event.f.clone()).or_insert_with(|| {
-                    self.names.push(event.f.clone());
-                    self.names.len() as u32 - 1
-                });
+                let f = self.names.insert_full(event.f.clone()).0 as u32;
                 let pool = &mut self.builder.history.pool;
                 let (key, value) = (pool.add_key(event.key), pool.add_for(&event.f, event.value));
                 Buffered::Plain {
@@ -382,13 +378,8 @@ impl Line<'_> {
         if let Order::Waiting(mut waiting) = std::mem::replace(&mut self.order, Order::Same) {
             waiting.cold_sort_by_key(|event| event.index);
             let twice = waiting.iter().find(|event| event.index < self.same);
-            let pairs = waiting.windows(2);
-            let twice = twice.or_else(|| {
-                pairs
-                    .filter(|pair| pair[0].index == pair[1].index)
-                    .map(|pair| &pair[1])
-                    .next()
-            });
+            let mut pairs = waiting.iter().tuple_windows();
+            let twice = twice.or_else(|| Some(pairs.find(|(one, next)| one.index == next.index)?.1));
             if let Some(event) = twice {
                 return Err(malformed(self.name, event.spot, Flaw::IndexTwice(event.index)));
             }
