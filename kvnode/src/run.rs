@@ -118,7 +118,7 @@ pub async fn run<S: Service>(
     tokio::spawn(take_snapshots(node.clone()));
     tokio::spawn(watch_the_disk(node.clone()));
     tokio::spawn(leave_a_hanging_disk(node.clone()));
-    tokio::spawn(node.keyring().clone().follow(hangups()));
+    tokio::spawn(node.keyring.clone().follow(hangups()));
     let bootstrapping = tokio::spawn(bootstrap(node.clone()));
 
     tokio::select! {
@@ -134,7 +134,7 @@ pub async fn run<S: Service>(
                 }
             }
             end_work(&node).await;
-            let _ = node.raft().shutdown().await;
+            let _ = node.raft.shutdown().await;
             Ok(())
         }
         why = consensus_stopped(node.clone()) => Err(End::Broken(why)),
@@ -166,14 +166,14 @@ async fn opened(
 /// Finishes the requests in flight and accepts no new ones. Other nodes may keep forwarding requests until
 /// they learn of the new leader, so this also waits for a quiet period.
 async fn end_work(node: &Arc<Node>) {
-    node.work().end();
-    let heard_by_all = Duration::from_millis(2 * node.config().election_max_ms);
-    if clock::timeout(FINISH, node.work().quiet(heard_by_all))
+    node.work.end();
+    let heard_by_all = Duration::from_millis(2 * node.config.election_max_ms);
+    if clock::timeout(FINISH, node.work.quiet(heard_by_all))
         .await
         .is_err()
     {
         warn!(
-            under_way = node.work().under_way(),
+            under_way = node.work.under_way(),
             "stopping with requests still in flight"
         );
     }
@@ -247,7 +247,7 @@ async fn wiped(
 
 /// Completes when openraft has stopped, as after a failed write, when the storage can no longer be trusted.
 async fn consensus_stopped(node: Arc<Node>) -> anyhow::Error {
-    let mut metrics = node.raft().metrics();
+    let mut metrics = node.raft.metrics();
     loop {
         if let Err(fatal) = &metrics.borrow_watched().running_state {
             return anyhow!("stopping after a fatal Raft error: {fatal}");
@@ -261,22 +261,22 @@ async fn consensus_stopped(node: Arc<Node>) -> anyhow::Error {
 /// Monitors free disk space, so that writes are refused before the log runs out of it.
 async fn watch_the_disk(node: Arc<Node>) {
     loop {
-        let (path, snapshots) = (node.config().data_dir.clone(), node.machine().snapshots().clone());
-        let next = node.machine().look(State::weight);
+        let (path, snapshots) = (node.config.data_dir.clone(), node.machine.snapshots().clone());
+        let next = node.machine.look(State::weight);
         let looked = off_worker(move || Ok((fs::space(&path)?, snapshots.unfinished()?))).await;
         let (room, spare) = match looked {
             Ok((Some(space), unfinished)) => {
-                node.log().note_free(space.free);
+                node.log.note_free(space.free);
                 room(space, unfinished, next)
             }
             _ => (Room::Plenty, u64::MAX),
         };
-        let before = node.log().note_room(room, spare);
+        let before = node.log.note_room(room, spare);
         if (room, before) != (Room::Plenty, Room::Plenty)
             && let Some(leader) = node.leader().filter(|leader| leader != node.id())
         {
             // The report is repeated soon, so the reply does not matter.
-            let report = Request::Room(node.log().room_to_report(room));
+            let report = Request::Room(node.log.room_to_report(room));
             let _ = clock::timeout(DISK_CHECK, node.ask(&leader, report)).await;
         }
         match room {
@@ -299,8 +299,8 @@ async fn leave_a_hanging_disk(node: Arc<Node>) {
     let mut taken = (0, clock::now());
     loop {
         clock::sleep(DISK_CHECK).await;
-        let behind = node.log().behind();
-        let by_now = node.log().written().saturating_sub(behind);
+        let behind = node.log.behind();
+        let by_now = node.log.written().saturating_sub(behind);
         if behind == 0 || by_now != taken.0 || !node.is_leader() {
             taken = (by_now, clock::now());
         } else if taken.1.elapsed() >= HANGING {
@@ -335,8 +335,8 @@ fn room(space: fs::Space, unfinished: u64, next: u64) -> (Room, u64) {
 /// Triggers a snapshot whenever enough has been written since the last, and purges the log once it is too
 /// large to keep for lagging followers. When space is low, both happen as soon as they would free some.
 async fn take_snapshots(node: Arc<Node>) {
-    let config = node.config();
-    let (mut entries_seen, mut bytes_seen) = (node.machine().look(State::applied), 0);
+    let config = &node.config;
+    let (mut entries_seen, mut bytes_seen) = (node.machine.look(State::applied), 0);
     let mut live_seen = 0;
     let mut asked_to_go = None;
     // All nodes write the same log, so stagger their size thresholds. A snapshot slows the disk, and a whole
@@ -344,23 +344,23 @@ async fn take_snapshots(node: Arc<Node>) {
     let turn = u64::from(crc32fast::hash(node.id().as_str().as_bytes()) % 16);
     loop {
         clock::sleep(SNAPSHOT_CHECK).await;
-        let (applied, live) = node.machine().look(|state| (state.applied(), state.bytes()));
+        let (applied, live) = node.machine.look(|state| (state.applied(), state.bytes()));
         let entries = applied.saturating_sub(entries_seen);
-        let bytes = node.log().written().saturating_sub(bytes_seen);
+        let bytes = node.log.written().saturating_sub(bytes_seen);
         let snapshot = node.metrics().snapshot.map(|log_id| log_id.index);
-        let little = node.log().is_short_of_room();
+        let little = node.log.is_short_of_room();
         let by_entries = config.snapshot_every > 0 && entries >= config.snapshot_every;
         let makes_room = little && (bytes >= MIN_GAIN.max(live / 4) || live < live_seen / 4 * 3);
         let enough = config.snapshot_bytes.max(live);
         let is_due = entries > 0 && (by_entries || bytes >= enough + enough / 4 * turn / 16) || makes_room;
         if is_due {
-            (entries_seen, bytes_seen, live_seen) = (applied, node.log().written(), live);
+            (entries_seen, bytes_seen, live_seen) = (applied, node.log.written(), live);
         }
         // openraft ignores a trigger while it writes another snapshot. When space is low, repeat the trigger until a
         // snapshot covers the index at which it was due. Entries applied since then do not justify another.
         let is_missing = little && snapshot.unwrap_or(0) < entries_seen;
         if (is_due || is_missing)
-            && let Err(error) = node.raft().trigger().snapshot().await
+            && let Err(error) = node.raft.trigger().snapshot().await
         {
             warn!(%error, "cannot write a snapshot");
         }
@@ -369,22 +369,22 @@ async fn take_snapshots(node: Arc<Node>) {
             true => KEPT_LOG_BYTES,
             false => MAX_LOG_BYTES.max(config.snapshot_bytes),
         };
-        if node.log().bytes() <= most {
+        if node.log.bytes() <= most {
             asked_to_go = None;
-            node.log().give_up_sending(0);
+            node.log.give_up_sending(0);
             continue;
         }
         // openraft also retains every entry that a follower still lacks, however slow that follower is. If that has
         // blocked the last purge and the log is far too large or space is low, stop sending those entries.
         if let Some(asked) = asked_to_go
-            && node.log().purged().is_none_or(|purged| purged.index < asked)
-            && (little || node.log().bytes() > 2 * most.max(enough))
+            && node.log.purged().is_none_or(|purged| purged.index < asked)
+            && (little || node.log.bytes() > 2 * most.max(enough))
         {
-            node.log().give_up_sending(asked);
+            node.log.give_up_sending(asked);
         }
-        asked_to_go = node.log().index_leaving(KEPT_LOG_BYTES).min(snapshot);
+        asked_to_go = node.log.index_leaving(KEPT_LOG_BYTES).min(snapshot);
         if let Some(index) = asked_to_go
-            && let Err(error) = node.raft().trigger().purge_log(index).await
+            && let Err(error) = node.raft.trigger().purge_log(index).await
         {
             warn!(%error, "cannot purge the log");
         }

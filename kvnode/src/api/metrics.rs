@@ -17,7 +17,7 @@ pub(crate) fn text(node: &Arc<Node>) -> String {
     gauges(node, out);
 
     let name = declare(out, "request_seconds", "histogram", "Request latency, by route.");
-    for (route, latencies) in ROUTES.iter().zip(&node.requests().latencies) {
+    for (route, latencies) in ROUTES.iter().zip(&node.requests.latencies) {
         latencies.write(out, &name, &format!("route=\"{route}\""));
     }
 
@@ -27,20 +27,20 @@ pub(crate) fn text(node: &Arc<Node>) -> String {
         "counter",
         "Requests, by route and response status.",
     );
-    for ((route, status), count) in node.requests().answers.lock().iter() {
+    for ((route, status), count) in node.requests.answers.lock().iter() {
         let route = ROUTES[*route];
         let _ = writeln!(out, "{name}{{route=\"{route}\",status=\"{status}\"}} {count}");
     }
 
     let help = "Client connections refused because of max_connections.";
     let name = declare(out, "connections_refused_total", "counter", help);
-    let _ = writeln!(out, "{name} {}", node.requests().refused.load(Ordering::Relaxed));
+    let _ = writeln!(out, "{name} {}", node.requests.refused.load(Ordering::Relaxed));
 
     let help = "Time to write and fsync one batch of the log.";
     let name = declare(out, "log_commit_seconds", "histogram", help);
-    node.log().commits().write(out, &name, "");
+    node.log.commits().write(out, &name, "");
 
-    for (name, help, kind, value) in node.backups().metrics() {
+    for (name, help, kind, value) in node.backups.metrics() {
         let name = declare(out, name, kind, help);
         let _ = writeln!(out, "{name} {value}");
     }
@@ -64,7 +64,7 @@ fn declare(out: &mut String, name: &str, kind: &str, help: &str) -> String {
 
 fn gauges(node: &Arc<Node>, out: &mut String) {
     let metrics = node.metrics();
-    let (applied, keys, bytes, answers, departed) = node.machine().look(|state| {
+    let (applied, keys, bytes, answers, departed) = node.machine.look(|state| {
         (
             state.applied(),
             state.len(),
@@ -113,12 +113,12 @@ fn gauges(node: &Arc<Node>, out: &mut String) {
     gauge(
         "log_bytes",
         "Bytes of commands retained in the log.",
-        node.log().bytes(),
+        node.log.bytes(),
     );
     gauge(
         "disk_full",
         "1 while writes are refused because the disk is full or nearly full.",
-        u64::from(node.log().is_short_of_room()),
+        u64::from(node.log.is_short_of_room()),
     );
     gauge(
         "fenced",
@@ -128,12 +128,12 @@ fn gauges(node: &Arc<Node>, out: &mut String) {
     gauge(
         "work_under_way",
         "Open client connections, plus forwarded requests in flight.",
-        node.work().under_way() as u64,
+        node.work.under_way() as u64,
     );
     gauge(
         "bodies_bytes",
         "Bytes of request bodies in memory; above 64 MiB, large requests are refused.",
-        node.intake().held() as u64,
+        node.intake.held() as u64,
     );
     gauge("keys", "Number of keys.", keys as u64);
     gauge(

@@ -103,13 +103,13 @@ async fn connection<S: Service>(
 ) -> io::Result<()> {
     net::set_up(&stream)?;
     let greeted = async {
-        let stream = match service.node().keyring().peer_acceptor() {
-            None => Stream::Plain(stream),
-            Some(tls) => Stream::Accepted(Box::new(tls.accept(stream).await.inspect_err(|error| {
+        let stream: Stream = match service.node().keyring.peer_acceptor() {
+            None => Box::new(stream),
+            Some(tls) => Box::new(tls.accept(stream).await.inspect_err(|error| {
                 if logged.is_new(error.to_string()) {
                     warn!(%error, "refused a peer connection: TLS handshake failed");
                 }
-            })?)),
+            })?),
         };
         let mut stream = BufReader::with_capacity(64 << 10, stream);
         let hello: Option<Hello> = frame::read_within(&mut stream, frame::MAX_GREETING_BYTES).await?;
@@ -187,11 +187,10 @@ fn welcome(node: &Node, hello: &Hello, logged: &Logged) -> Welcome {
             hello.protocol
         ));
     }
-    if hello.cluster != node.config().cluster_id {
+    if hello.cluster != node.config.cluster_id {
         return refuse(format!(
             "the caller is in cluster '{}', but the receiver is in '{}'",
-            hello.cluster,
-            node.config().cluster_id
+            hello.cluster, node.config.cluster_id
         ));
     }
     if hello.to != *node.id() {
@@ -202,7 +201,7 @@ fn welcome(node: &Node, hello: &Hello, logged: &Logged) -> Welcome {
         ));
     }
     match hello.to_incarnation {
-        Some(expected) if expected != node.incarnation() => {
+        Some(expected) if expected != node.incarnation => {
             if logged.is_new(format!("incarnation {expected}")) {
                 error!(
                     from = %hello.from,
@@ -213,7 +212,7 @@ fn welcome(node: &Node, hello: &Hello, logged: &Logged) -> Welcome {
             refuse(format!("{} lost its data directory", node.id()))
         }
         _ => Welcome::Ready {
-            incarnation: node.incarnation(),
+            incarnation: node.incarnation,
         },
     }
 }
@@ -278,7 +277,7 @@ impl<S: Service> Session<S> {
         let (service, replies) = (self.service.clone(), self.replies.clone());
         match request {
             Request::Propose(command, tag) => {
-                let (working, from) = (service.node().work().begin(), self.from.clone());
+                let (working, from) = (service.node().work.begin(), self.from.clone());
                 tokio::spawn(async move {
                     let answer = service.propose(command).await;
                     if let Some(tag) = tag {
@@ -303,7 +302,7 @@ impl<S: Service> Session<S> {
                 });
             }
             Request::Admin(admin, tag) => {
-                let (working, from) = (service.node().work().begin(), self.from.clone());
+                let (working, from) = (service.node().work.begin(), self.from.clone());
                 tokio::spawn(async move {
                     let request_id = tag.as_deref().unwrap_or_default();
                     info!(request_id, %from, ?admin, "forwarded admin request");
@@ -320,7 +319,7 @@ impl<S: Service> Session<S> {
     }
 
     async fn raft(&mut self, request: Request) -> Result<Reply, String> {
-        let raft = self.service.node().raft().clone();
+        let raft = self.service.node().raft.clone();
         match request {
             Request::Append(request) => {
                 let at = self.asked_after;
@@ -370,7 +369,7 @@ impl<S: Service> Session<S> {
                 let path = self
                     .service
                     .node()
-                    .machine()
+                    .machine
                     .snapshots()
                     .incoming(self.from.as_str());
                 let file = off_worker({
@@ -436,7 +435,7 @@ impl<S: Service> Session<S> {
                 // openraft takes an installed snapshot as proof that the log up to it is on disk. It also acknowledges
                 // a snapshot immediately if it does not need it. So flush the log both before openraft sees the
                 // snapshot and before the reply.
-                let log = self.service.node().log();
+                let log = &self.service.node().log;
                 let install = async {
                     log.flush().await.map_err(text)?;
                     let response = raft.install_full_snapshot(vote, snapshot).await.map_err(text)?;

@@ -18,13 +18,13 @@ const MAX_REFUSALS: usize = 64;
 /// Accepts connections until the node ends.
 pub(crate) async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
     let node = service.node().clone();
-    let room = Arc::new(Semaphore::new(node.config().max_connections));
+    let room = Arc::new(Semaphore::new(node.config.max_connections));
     let grpc = Arc::new(grpc::routes::Router::new(service.clone()));
     let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            () = node.work().ending() => return,
+            () = node.work.ending() => return,
         };
         let stream = match accepted {
             Ok((stream, _)) => stream,
@@ -44,9 +44,9 @@ pub(crate) async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListene
                 });
             }
             Err(_) => {
-                node.requests().count_refused();
+                node.requests.count_refused();
                 if let Ok(place) = refusals.clone().try_acquire_owned() {
-                    let in_plain = node.keyring().http().is_none();
+                    let in_plain = node.keyring.http().is_none();
                     tokio::spawn(async move {
                         if in_plain {
                             http::server::refuse(stream).await;
@@ -61,22 +61,22 @@ pub(crate) async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListene
 
 async fn connection<S: Service>(service: Arc<S>, grpc: Arc<grpc::routes::Router<S>>, stream: net::TcpStream) {
     let node = service.node().clone();
-    let (idle, timeout) = (node.config().idle, node.config().patience);
-    let stream = match node.keyring().http() {
-        None => Stream::Plain(stream),
+    let (idle, timeout) = (node.config.idle, node.config.patience);
+    let stream: Stream = match node.keyring.http() {
+        None => Box::new(stream),
         // Boxed, so that the handshake does not enlarge the connection's task for its whole life.
         Some(tls) => match Box::pin(clock::timeout(timeout, tls.accept(stream))).await {
-            Ok(Ok(stream)) => Stream::Accepted(Box::new(stream)),
+            Ok(Ok(stream)) => Box::new(stream),
             Ok(Err(error)) => return debug!(%error, "a client's TLS handshake failed"),
             Err(_) => return debug!("a client's TLS handshake timed out"),
         },
     };
-    let _working = node.work().begin();
+    let _working = node.work.begin();
     let mut stream = Sniffed::new(stream);
     let is_http2 = tokio::select! {
         biased;
         is_http2 = stream.is_http2(idle, timeout) => is_http2,
-        () = node.work().ending() => return,
+        () = node.work.ending() => return,
     };
     match is_http2 {
         Ok(true) => Box::pin(grpc::connection::serve(grpc, stream)).await,

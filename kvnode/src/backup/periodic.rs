@@ -44,7 +44,7 @@ pub(crate) async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule
         if !ours || node.shard().is_some_and(|shard| !shard.holds_table()) {
             newest = None;
             pause = FIRST_PAUSE;
-            node.backups().not_mine();
+            node.backups.not_mine();
             continue;
         }
         // A timestamp in the future comes from a clock that has since been corrected, and is ignored.
@@ -56,7 +56,7 @@ pub(crate) async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule
         }
         let begun = clock::now();
         let made = match newest {
-            None => take::newest(&store, &node.config().cluster_id)
+            None => take::newest(&store, &node.config.cluster_id)
                 .await
                 .map(Made::Asked)
                 .map_err(anyhow::Error::from),
@@ -66,15 +66,15 @@ pub(crate) async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule
             Ok(Made::Asked(found)) => {
                 newest = Some(found.as_ref().map(|found| found.taken_ms));
                 if let Some(found) = found {
-                    node.backups().found(stored(found));
+                    node.backups.found(stored(found));
                 }
             }
             Ok(Made::New(manifest)) => {
                 newest = Some(Some(manifest.taken_ms));
                 pause = FIRST_PAUSE;
                 info!(backup = store.shown(&manifest.id), index = manifest.index, bytes = manifest.bytes, took = ?begun.elapsed(), "backup completed");
-                node.backups().succeeded(stored(manifest), begun.elapsed());
-                match take::prune(&store, &node.config().cluster_id, schedule.keep).await {
+                node.backups.succeeded(stored(manifest), begun.elapsed());
+                match take::prune(&store, &node.config.cluster_id, schedule.keep).await {
                     Ok(0) => {}
                     Ok(count) => info!(count, kept = schedule.keep, "removed old backups"),
                     Err(error) => warn!(%error, "cannot remove old backups; retrying after the next backup"),
@@ -83,7 +83,7 @@ pub(crate) async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule
             Err(error) => {
                 let why = format!("{error:#}");
                 warn!(error = why, ?pause, "backup failed; retrying");
-                node.backups()
+                node.backups
                     .failed(why, clock::wall_ms() + pause.as_millis() as u64);
                 clock::sleep(pause).await;
                 pause = (pause * 2)
@@ -112,11 +112,11 @@ enum Made {
 }
 
 async fn make<S: Service>(service: &Arc<S>, node: &Arc<Node>, store: &Store) -> anyhow::Result<Manifest> {
-    let room = node.backups().room().acquire().await?;
+    let room = node.backups.room().acquire().await?;
     node.admit(clock::now() + BARRIER).await?;
     service.barrier(clock::now() + BARRIER).await?;
-    let (meta, state) = node.machine().frozen();
-    let (cluster, store) = (node.config().cluster_id.clone(), store.clone());
+    let (meta, state) = node.machine.frozen();
+    let (cluster, store) = (node.config.cluster_id.clone(), store.clone());
     let Some(layout) = state.layout() else {
         return aside(move || take::of_state(cluster, &meta, &state, store)).await?;
     };

@@ -12,35 +12,17 @@ use crate::config::backup::StoreOptions;
 const RETRIES: usize = 4;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A setting, and the variable that sets it.
-type Variable = (Key, &'static str);
-
 /// The sources of credentials in `object_store`'s order of preference, each with all the variables that it requires.
 /// Without a complete source, the library would query the cloud's instance metadata service by default.
-const SOURCES: [&[Variable]; 5] = [
+const SOURCES: [&[Key]; 5] = [
+    &[Key::AccessKeyId, Key::SecretAccessKey],
+    &[Key::WebIdentityTokenFile, Key::RoleArn],
+    &[Key::ContainerCredentialsRelativeUri],
     &[
-        (Key::AccessKeyId, "AWS_ACCESS_KEY_ID"),
-        (Key::SecretAccessKey, "AWS_SECRET_ACCESS_KEY"),
+        Key::ContainerCredentialsFullUri,
+        Key::ContainerAuthorizationTokenFile,
     ],
-    &[
-        (Key::WebIdentityTokenFile, "AWS_WEB_IDENTITY_TOKEN_FILE"),
-        (Key::RoleArn, "AWS_ROLE_ARN"),
-    ],
-    &[(
-        Key::ContainerCredentialsRelativeUri,
-        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    )],
-    &[
-        (
-            Key::ContainerCredentialsFullUri,
-            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-        ),
-        (
-            Key::ContainerAuthorizationTokenFile,
-            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-        ),
-    ],
-    &[(Key::MetadataEndpoint, "AWS_METADATA_ENDPOINT")],
+    &[Key::MetadataEndpoint],
 ];
 
 /// The client's settings. Flags take precedence over `variables`, and an empty variable counts as unset.
@@ -93,10 +75,11 @@ pub(super) fn configure(
 }
 
 fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
-    let is_set = |variable: &&Variable| builder.get_config_value(&variable.0).is_some();
-    let incomplete = |source: &[Variable]| {
+    let is_set = |key: &&Key| builder.get_config_value(key).is_some();
+    let incomplete = |source: &[Key]| {
         let (set, unset) = (source.iter().find(is_set)?, source.iter().find(|v| !is_set(v))?);
-        Some(format!("{} is set and {} is not: set both", set.1, unset.1))
+        let [set, unset] = [set, unset].map(|key| key.as_ref().to_uppercase());
+        Some(format!("{set} is set and {unset} is not: set both"))
     };
     // Half of a key pair is an error even if another source is complete, because the library then tries no other
     // source.

@@ -39,7 +39,7 @@ pub(crate) fn read(directory: &Path) -> anyhow::Result<Salvaged> {
         Ok(Some(owner)) => owner.cluster,
         Ok(None) => return Err(input(format!("{shown}: not a kvnode data directory"))),
         // The name is only informational; the data is in the log and the snapshot.
-        Err(DataDirError::Damaged { .. }) => NAMELESS.to_owned(),
+        Err(DataDirError::Damaged(_)) => NAMELESS.to_owned(),
         Err(error) => return Err(error.into()),
     };
     let lock = fs::lock(&directory.join("lock"));

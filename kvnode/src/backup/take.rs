@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Read, Seek, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{Stream, StreamExt, stream};
@@ -128,7 +128,7 @@ pub(super) async fn of_all_groups<S: Service>(
         Ok((export.head.layout, export.pieces))
     };
     let opened = groups::open_all(layout.groups, &open).await?;
-    let cluster = service.node().config().cluster_id.clone();
+    let cluster = service.node().config.cluster_id.clone();
     // Hashing and encrypting would hold up the worker.
     aside(move || {
         let streams = opened.into_iter().map(|(name, mut pieces)| {
@@ -162,40 +162,27 @@ pub(crate) fn of_state(
     let sink = Sink {
         runtime: &runtime,
         upload,
-        failed: None,
     };
     let mut out = BufWriter::with_capacity(PIECE_BYTES, sink);
     let written = snapshot::write_to(&mut out, meta, state).and_then(|()| out.flush());
     let (sink, _) = out.into_parts();
-    match (written, sink.failed) {
-        (Ok(()), None) => Ok(runtime.block_on(sink.upload.finish())?),
-        (written, failed) => {
-            runtime.block_on(sink.upload.abort());
-            match (failed, written) {
-                (Some(error), _) => Err(error.into()),
-                (None, Err(error)) => Err(error.into()),
-                (None, Ok(())) => bail!("the upload failed for an unknown reason"),
-            }
-        }
+    if let Err(error) = written {
+        runtime.block_on(sink.upload.abort());
+        return Err(error.into());
     }
+    Ok(runtime.block_on(sink.upload.finish())?)
 }
 
 /// A writer that feeds an upload.
 struct Sink<'a> {
     runtime: &'a tokio::runtime::Runtime,
     upload: Upload,
-    failed: Option<StoreError>,
 }
 
 impl Write for Sink<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.runtime.block_on(self.upload.write(bytes)) {
-            Ok(()) => Ok(bytes.len()),
-            Err(error) => {
-                self.failed = Some(error);
-                Err(io::Error::other("the upload failed"))
-            }
-        }
+        let written = self.runtime.block_on(self.upload.write(bytes));
+        written.map(|()| bytes.len()).map_err(io::Error::other)
     }
 
     fn flush(&mut self) -> io::Result<()> {

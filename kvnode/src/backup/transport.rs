@@ -16,7 +16,7 @@ use object_store::client::{
     ClientConfigKey, ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpResponseBody, HttpService,
 };
-use rustls::RootCertStore;
+use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
 use crate::client;
@@ -37,20 +37,13 @@ pub struct Connector {
 }
 
 /// A client that opens a connection for each request, since requests are few and large.
+#[derive(Debug)]
 struct OneByOne {
-    tls: TlsConnector,
+    tls: Arc<ClientConfig>,
     in_plain: bool,
     /// The longest wait for a response's head, and for each piece of its body. `object_store`'s own client applies this
     /// setting (`AWS_TIMEOUT`) to a whole request, which would cut off the download of a large backup.
     timeout: Duration,
-}
-
-impl std::fmt::Debug for OneByOne {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("OneByOne")
-            .field("in_plain", &self.in_plain)
-            .finish_non_exhaustive()
-    }
 }
 
 impl HttpConnector for Connector {
@@ -73,7 +66,7 @@ impl HttpConnector for Connector {
         })?;
         Ok(HttpClient::new(OneByOne {
             timeout,
-            tls: TlsConnector::from(tls),
+            tls,
             in_plain: in_plain.is_some_and(|allowed| allowed == "true"),
         }))
     }
@@ -155,11 +148,11 @@ impl OneByOne {
         let address = format!("{host}:{port}");
         let stream = net::connect(&address).await.map_err(unreachable)?;
         if !secure {
-            return Ok(Stream::Plain(stream));
+            return Ok(Box::new(stream));
         }
         let name = pem::server_name(&address).map_err(unreachable)?;
-        match self.tls.connect(name, stream).await {
-            Ok(stream) => Ok(Stream::Opened(Box::new(stream))),
+        match TlsConnector::from(self.tls.clone()).connect(name, stream).await {
+            Ok(stream) => Ok(Box::new(stream)),
             // Retrying cannot fix an untrusted certificate.
             Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
                 Err(unusable(format!("{address}: {error}")))

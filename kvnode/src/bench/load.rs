@@ -131,7 +131,7 @@ pub(super) struct Http(SendRequest<Empty<Bytes>>);
 
 impl Http {
     pub(super) async fn open(address: &str) -> io::Result<Http> {
-        let stream = Stream::Plain(net::connect(address).await?);
+        let stream: Stream = Box::new(net::connect(address).await?);
         client::connect(stream).await.map(Http)
     }
 

@@ -78,7 +78,6 @@ pub(super) fn parse(words: &[String]) -> anyhow::Result<Line> {
 
 /// How `get` prints its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub(super) enum Output {
     /// The whole response.
     Json,

@@ -190,13 +190,13 @@ fn serve(runtime: Runtime, plan: NodePlan) -> ExitCode {
     let say_where = plan.scratch.is_some();
     let ready = move |node: &crate::node::Node| {
         if say_where {
-            let scheme = if node.keyring().http().is_some() {
+            let scheme = if node.keyring.http().is_some() {
                 "https"
             } else {
                 "http"
             };
             // The node keeps serving even if standard output is closed.
-            let _ = out::line(format_args!("{scheme}://{}", node.config().own().http));
+            let _ = out::line(format_args!("{scheme}://{}", node.config.own().http));
         }
     };
     // The main thread only waits; all work runs on the single worker thread.

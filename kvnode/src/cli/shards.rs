@@ -20,7 +20,6 @@ const RECOVERY_MS: u64 = 20_000;
 
 /// Changes to the groups and slots of a cluster.
 #[derive(Debug, Subcommand)]
-#[non_exhaustive]
 pub(super) enum ShardCommand {
     /// List the groups, their slots and the move in progress.
     Shards {
@@ -70,7 +69,6 @@ pub(super) enum ShardCommand {
     ///
     /// Stop the group's old nodes, restore it with `kvnode restore --group NAME --rejoin`, and start the restored node.
     /// Then run this at a node of a group that still serves. Writes to the group since the backup are lost.
-    #[non_exhaustive]
     RecoverGroup {
         /// The group's name.
         name: String,
@@ -81,7 +79,6 @@ pub(super) enum ShardCommand {
         allow_empty: bool,
     },
     /// Remove a lost group and give up all its keys. The other groups take over its slots, empty.
-    #[non_exhaustive]
     DiscardGroup {
         /// The group's name.
         name: String,

@@ -62,84 +62,33 @@ pub struct Config {
     pub bugs: Vec<String>,
 }
 
-/// Why settings cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
-    /// The node is not in its own cluster.
-    #[error("node {0} is not in --cluster: add {0}=HOST:HTTPPORT:RAFTPORT to it")]
-    NotMember(NodeId),
-    /// The election timings contradict each other.
-    #[error(
-        "heartbeat {heartbeat} ms, election {min} to {max} ms: --heartbeat-ms must be at least 1, --election-min-ms \
-         at least twice that, and --election-max-ms greater still"
-    )]
-    Timing {
-        /// Milliseconds between heartbeats.
-        heartbeat: u64,
-        /// Shortest election timeout, ms.
-        min: u64,
-        /// Longest election timeout, ms.
-        max: u64,
-    },
-    /// A timeout is zero.
-    #[error("--{0} must be at least 1")]
-    NoTime(&'static str),
-    /// The connection limit is zero.
-    #[error("--max-connections must be at least 1")]
-    NoConnections,
-    /// The data limit is zero.
-    #[error("--max-data-bytes must be at least 1")]
-    NoData,
-    /// Client certificates are required, but the node has no certificate of its own.
-    #[error("--client-ca needs --tls-cert and --tls-key")]
-    ClientCa,
-    /// The backup node is not a member.
-    #[error("--backup-node {0} is not in --cluster: name a member, or omit the flag to use the leader")]
-    BackupNode(NodeId),
-    /// The backup interval or the number of backups to keep is zero.
-    #[error("--{0} must be greater than 0")]
-    NoBackups(&'static str),
-    /// The node would listen on a non-loopback address without protection.
-    #[error(
-        "this node would listen on {address} {}: set {}, or pass --insecure to allow that",
-        .open.0, .open.1
-    )]
-    Exposed {
-        /// Where it would listen.
-        address: String,
-        /// The missing protection, and the flags that enable it.
-        open: (&'static str, &'static str),
-    },
-}
-
 impl Config {
     /// Validates the settings and their combinations.
     ///
     /// # Errors
     /// Every error that was found.
-    pub fn check(&self) -> Result<(), Vec<ConfigError>> {
+    pub fn check(&self) -> Result<(), Vec<String>> {
         let mut wrong = Vec::new();
         let (heartbeat, min, max) = (self.heartbeat_ms, self.election_min_ms, self.election_max_ms);
         if heartbeat == 0 || min < 2 * heartbeat || max <= min {
-            wrong.push(ConfigError::Timing { heartbeat, min, max });
+            wrong.push(format!(
+                "heartbeat {heartbeat} ms, election {min} to {max} ms: --heartbeat-ms must be at least 1, \
+                 --election-min-ms at least twice that, and --election-max-ms greater still"
+            ));
         }
-        for (name, time) in [
-            ("deadline-ms", self.deadline),
-            ("idle-ms", self.idle),
-            ("patience-ms", self.patience),
+        for (name, is_zero) in [
+            ("deadline-ms", self.deadline.is_zero()),
+            ("idle-ms", self.idle.is_zero()),
+            ("patience-ms", self.patience.is_zero()),
+            ("max-connections", self.max_connections == 0),
+            ("max-data-bytes", self.max_data_bytes == 0),
         ] {
-            if time.is_zero() {
-                wrong.push(ConfigError::NoTime(name));
+            if is_zero {
+                wrong.push(format!("--{name} must be at least 1"));
             }
         }
-        if self.max_connections == 0 {
-            wrong.push(ConfigError::NoConnections);
-        }
-        if self.max_data_bytes == 0 {
-            wrong.push(ConfigError::NoData);
-        }
         if self.secure.client_ca.is_some() && self.secure.http.is_none() {
-            wrong.push(ConfigError::ClientCa);
+            wrong.push("--client-ca needs --tls-cert and --tls-key".to_owned());
         }
         if let Some(backup) = &self.backup {
             if let Some(node) = backup
@@ -147,19 +96,22 @@ impl Config {
                 .as_ref()
                 .filter(|node| !self.cluster.members().contains_key(node))
             {
-                wrong.push(ConfigError::BackupNode(node.clone()));
+                wrong.push(format!("--backup-node {node} is not in --cluster: name a member, or omit the flag to use the leader"));
             }
             if backup.keep == 0 {
-                wrong.push(ConfigError::NoBackups("backup-keep"));
+                wrong.push("--backup-keep must be greater than 0".to_owned());
             }
             if backup.every.is_zero() {
-                wrong.push(ConfigError::NoBackups("backup-every-s"));
+                wrong.push("--backup-every-s must be greater than 0".to_owned());
             }
         }
         if self.cluster.members().contains_key(&self.id) {
             wrong.extend(self.exposed());
         } else {
-            wrong.push(ConfigError::NotMember(self.id.clone()));
+            wrong.push(format!(
+                "node {0} is not in --cluster: add {0}=HOST:HTTPPORT:RAFTPORT to it",
+                self.id
+            ));
         }
         match wrong.is_empty() {
             true => Ok(()),
@@ -168,26 +120,25 @@ impl Config {
     }
 
     /// The errors for unprotected non-loopback addresses.
-    fn exposed(&self) -> Vec<ConfigError> {
+    fn exposed(&self) -> Vec<String> {
         if self.insecure {
             return Vec::new();
         }
         let (http, raft) = self.listen();
         let mut exposed = Vec::new();
-        let mut open = |address: &str, open| {
+        let mut open = |address: &str, without: &str, flags: &str| {
             if !is_loopback(address) {
-                let address = address.to_owned();
-                exposed.push(ConfigError::Exposed { address, open });
+                exposed.push(format!("this node would listen on {address} without {without}: set {flags}, or pass --insecure to allow that"));
             }
         };
         if self.secure.http.is_none() {
-            open(&http, ("without TLS", "--tls-cert and --tls-key"));
+            open(&http, "TLS", "--tls-cert and --tls-key");
         }
         if self.secure.tokens.is_none() {
-            open(&http, ("without authenticating clients", "--tokens"));
+            open(&http, "authenticating clients", "--tokens");
         }
         if self.secure.peers.is_none() {
-            open(&raft, ("without authenticating peers", "--peer-ca"));
+            open(&raft, "authenticating peers", "--peer-ca");
         }
         exposed
     }

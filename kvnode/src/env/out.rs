@@ -20,7 +20,7 @@ pub(crate) struct Gone;
 /// # Errors
 /// On any other write error, such as a full disk.
 pub(crate) fn line(text: impl Display) -> anyhow::Result<()> {
-    write(io::stdout().lock(), &text).map(|_| ())
+    more(text).or_else(|error| error.downcast().map(|Gone| ()))
 }
 
 /// Prints one line of a long output.
@@ -28,10 +28,7 @@ pub(crate) fn line(text: impl Display) -> anyhow::Result<()> {
 /// # Errors
 /// [`Gone`] if the pipe is closed, in which case the caller should stop; otherwise as [`line()`].
 pub(crate) fn more(text: impl Display) -> anyhow::Result<()> {
-    match write(io::stdout().lock(), &text)? {
-        Reader::There => Ok(()),
-        Reader::Gone => Err(Gone.into()),
-    }
+    write(io::stdout().lock(), &text)
 }
 
 /// Prints a message to standard error, ignoring write errors.
@@ -39,17 +36,10 @@ pub(crate) fn complain(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Reader {
-    There,
-    Gone,
-}
-
-fn write(mut to: impl Write, text: &dyn Display) -> anyhow::Result<Reader> {
+fn write(mut to: impl Write, text: &dyn Display) -> anyhow::Result<()> {
     match writeln!(to, "{text}").and_then(|()| to.flush()) {
-        Ok(()) => Ok(Reader::There),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Reader::Gone),
-        Err(error) => Err(error).context("standard output"),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Gone.into()),
+        written => written.context("standard output"),
     }
 }
 
@@ -71,10 +61,10 @@ mod tests {
     #[test]
     fn a_closed_pipe_is_distinguished_from_a_full_disk() {
         let mut written = Vec::new();
-        assert_eq!(write(&mut written, &"a line").unwrap(), Reader::There);
+        write(&mut written, &"a line").unwrap();
         assert_eq!(written, b"a line\n");
-        let gone = write(Refusing(io::ErrorKind::BrokenPipe), &"x").unwrap();
-        assert_eq!(gone, Reader::Gone);
+        let gone = write(Refusing(io::ErrorKind::BrokenPipe), &"x").unwrap_err();
+        assert!(gone.is::<Gone>());
         let full = write(Refusing(io::ErrorKind::StorageFull), &"x").unwrap_err();
         assert_eq!(full.to_string(), "standard output");
     }

@@ -17,7 +17,7 @@ const AT_ONCE: usize = 2;
 
 /// The status of this node's backups.
 #[derive(Debug)]
-pub struct Backups {
+pub(crate) struct Backups {
     made: AtomicU64,
     failed: AtomicU64,
     last: Mutex<Last>,
@@ -55,12 +55,12 @@ impl Default for Backups {
 
 impl Backups {
     /// The semaphore that limits concurrent backups.
-    pub fn room(&self) -> &Arc<Semaphore> {
+    pub(crate) fn room(&self) -> &Arc<Semaphore> {
         &self.room
     }
 
     /// The backup section of `/status`.
-    pub fn status(&self, schedule: &Schedule) -> Value {
+    pub(crate) fn status(&self, schedule: &Schedule) -> Value {
         let last = self.last.lock().clone();
         json!({
             "to": schedule.store.url,
@@ -74,7 +74,7 @@ impl Backups {
     }
 
     /// The backup metrics, each as name, help, type and value.
-    pub fn metrics(&self) -> [(&'static str, &'static str, &'static str, f64); 6] {
+    pub(crate) fn metrics(&self) -> [(&'static str, &'static str, &'static str, f64); 6] {
         let last = self.last.lock();
         let made = last.backup.as_ref();
         let of = |value: fn(&Stored) -> u64| made.map_or(0, value) as f64;

@@ -11,31 +11,28 @@ pub(crate) const MAX_HELD_BYTES: usize = 64 << 20;
 
 /// Counts the bytes of all bodies that are held.
 #[derive(Debug, Default)]
-pub struct Intake {
+pub(crate) struct Intake {
     pub(crate) held: AtomicUsize,
     /// The bytes of large responses that clients have not read yet.
     answers: AtomicUsize,
 }
 
 /// A reservation for an unread response, released on drop.
-pub struct Untaken {
+pub(crate) struct Untaken {
     node: Arc<Node>,
     bytes: usize,
 }
 
 impl Drop for Untaken {
     fn drop(&mut self) {
-        self.node
-            .intake()
-            .answers
-            .fetch_sub(self.bytes, Ordering::Relaxed);
+        self.node.intake.answers.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 impl Intake {
     /// Reserves `bytes` for a response; `None` if that would exceed the budget.
-    pub fn answer(node: &Arc<Node>, bytes: usize) -> Option<Untaken> {
-        let held = node.intake().answers.fetch_add(bytes, Ordering::Relaxed) + bytes;
+    pub(crate) fn answer(node: &Arc<Node>, bytes: usize) -> Option<Untaken> {
+        let held = node.intake.answers.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let untaken = Untaken {
             node: node.clone(),
             bytes,
@@ -44,7 +41,7 @@ impl Intake {
     }
 
     /// The bytes of request bodies currently held.
-    pub fn held(&self) -> usize {
+    pub(crate) fn held(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }
 }

@@ -24,8 +24,7 @@ use tracing::{info, warn};
 use crate::config::cluster::{NodeId, Peer};
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
-use crate::rpc::dial::Caller;
-use crate::rpc::message::{Reply, Request, Standing};
+use crate::rpc::message::{Reply, Standing};
 
 /// The pause between rounds of probes.
 const RETRY: Duration = Duration::from_millis(50);
@@ -63,36 +62,36 @@ pub(crate) enum BootstrapError {
 /// # Errors
 /// When this node must not take part.
 pub(crate) async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
-    let members = node.config().cluster.members().clone();
+    let members = node.config.cluster.members().clone();
     let lowest = members.keys().next() == Some(node.id());
-    let caller = node.caller();
+    let caller = &node.caller;
     let mut standings: BTreeMap<NodeId, Standing> = BTreeMap::new();
     let mut rejections = Rejections::default();
     let (mut logged, mut warned) = (false, false);
     let mut log_at = clock::now() + LOG_INTERVAL;
     while node.is_pristine() {
         for (id, peer) in members.iter().filter(|(id, _)| *id != node.id()) {
-            if let Some(standing) = probe(caller, id, peer).await {
-                let against = standing.is_against(node.incarnation());
+            if let Ok(Ok(Reply::Probe(standing))) = clock::timeout(ANSWER, caller.probe(id, peer)).await {
+                let against = standing.is_against(node.incarnation);
                 if against && !std::mem::replace(&mut warned, true) {
                     warn!(peer = %id, "a member knows this node with a different data directory; waiting in case its membership is out of date");
                 }
                 standings.insert(id.clone(), standing);
             }
         }
-        if let Some(peer) = rejections.believed(&standings, node.incarnation(), clock::now()) {
+        if let Some(peer) = rejections.believed(&standings, node.incarnation, clock::now()) {
             let (peer, node) = (peer.clone(), node.id().clone());
             return Err(BootstrapError::Wiped { peer, node });
         }
         if lowest && may_initialize(members.len(), &standings) {
-            if !node.config().join {
+            if !node.config.join {
                 return initialize(&node, &members, &standings).await;
             }
             if !std::mem::replace(&mut logged, true) {
                 info!("no member is in a cluster yet; waiting to be added, because --join is set");
             }
         }
-        if clock::now() >= log_at && !node.config().join {
+        if clock::now() >= log_at && !node.config.join {
             log_at = clock::now() + LOG_INTERVAL;
             let silent = silent(node.id(), &members, &standings).join(", ");
             if !silent.is_empty() {
@@ -163,24 +162,15 @@ async fn initialize(
 ) -> Result<(), BootstrapError> {
     let mut remembered = members.clone();
     for (id, peer) in &mut remembered {
-        let own = (id == node.id()).then(|| node.incarnation());
+        let own = (id == node.id()).then_some(node.incarnation);
         peer.incarnation = own.or_else(|| standings.get(id).map(|standing| standing.incarnation));
     }
     info!(members = remembered.len(), "bootstrapping the cluster");
-    match node.raft().initialize(remembered).await {
+    match node.raft.initialize(remembered).await {
         Ok(()) => Ok(()),
         // A leader reached us first: there is a cluster.
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
         Err(error) => Err(BootstrapError::Stopped(error.to_string())),
-    }
-}
-
-async fn probe(caller: &Caller, id: &NodeId, peer: &Peer) -> Option<Standing> {
-    let ask = async { caller.connect(id, peer).await?.call(&Request::Probe).await };
-    match clock::timeout(ANSWER, ask).await {
-        Ok(Ok(Reply::Probe(standing))) => Some(standing),
-        // The caller logs why a peer is unreachable.
-        _ => None,
     }
 }
 

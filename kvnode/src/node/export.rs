@@ -72,7 +72,7 @@ pub(crate) async fn open<S: Service>(
     if group.id == own {
         return local(service, deadline).await;
     }
-    let caller = node.groups().caller().speaking(EXPORT_PROTOCOL);
+    let caller = node.groups.caller().speaking(EXPORT_PROTOCOL);
     let mut last = "it has no members".to_owned();
     for (tried, (id, peer)) in group.members.iter().enumerate() {
         let left = deadline.saturating_duration_since(clock::now());
@@ -89,10 +89,10 @@ pub(crate) async fn open<S: Service>(
 async fn local<S: Service>(service: &Arc<S>, deadline: Instant) -> Result<Export, ExportError> {
     let node = service.node();
     node.admit(deadline).await?;
-    let room = node.backups().room().clone().try_acquire_owned();
+    let room = node.backups.room().clone().try_acquire_owned();
     let room = room.map_err(|_| ExportError::Busy)?;
     service.barrier(deadline).await.map_err(RouteError::from)?;
-    let (meta, state) = node.machine().frozen();
+    let (meta, state) = node.machine.frozen();
     let head = Head {
         term: meta.last_log_id.map_or(0, |last| last.leader_id.term),
         index: state.applied(),

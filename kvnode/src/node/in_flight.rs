@@ -12,37 +12,26 @@ use crate::env::clock::{self, Instant};
 const POLL: Duration = Duration::from_millis(10);
 
 /// Counts the requests in flight, and signals shutdown.
-pub struct Work {
+#[derive(Default)]
+pub(crate) struct Work {
     inner: Arc<Mutex<Inner>>,
     ending: watch::Sender<bool>,
 }
 
+#[derive(Default)]
 struct Inner {
     under_way: usize,
     last_begun: Option<Instant>,
 }
 
 /// A guard for one request in flight, which ends when the guard is dropped.
-pub struct Working {
+pub(crate) struct Working {
     inner: Arc<Mutex<Inner>>,
-}
-
-impl Default for Work {
-    fn default() -> Work {
-        let inner = Inner {
-            under_way: 0,
-            last_begun: None,
-        };
-        Work {
-            inner: Arc::new(Mutex::new(inner)),
-            ending: watch::Sender::new(false),
-        }
-    }
 }
 
 impl Work {
     /// Registers a request.
-    pub fn begin(&self) -> Working {
+    pub(crate) fn begin(&self) -> Working {
         let mut inner = self.inner.lock();
         inner.under_way += 1;
         inner.last_begun = Some(clock::now());
@@ -52,28 +41,28 @@ impl Work {
     }
 
     /// The number of requests in flight.
-    pub fn under_way(&self) -> usize {
+    pub(crate) fn under_way(&self) -> usize {
         self.inner.lock().under_way
     }
 
     /// Signals shutdown, so that no new work is started.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.ending.send_replace(true);
     }
 
     /// Whether the node is shutting down.
-    pub fn is_ending(&self) -> bool {
+    pub(crate) fn is_ending(&self) -> bool {
         *self.ending.borrow()
     }
 
     /// Waits until the node is shutting down.
-    pub async fn ending(&self) {
+    pub(crate) async fn ending(&self) {
         // The sender lives as long as `self`, so this cannot fail.
         let _ = self.ending.subscribe().wait_for(|ending| *ending).await;
     }
 
     /// Waits until no request is in flight and none has started within `for_long`.
-    pub async fn quiet(&self, for_long: Duration) {
+    pub(crate) async fn quiet(&self, for_long: Duration) {
         loop {
             {
                 let inner = self.inner.lock();

@@ -39,7 +39,7 @@ const POLL: Duration = Duration::from_millis(10);
 /// # Errors
 /// [`AdminError`] says whether anything may have been done.
 pub(crate) async fn request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
-    let until = clock::now() + node.config().deadline;
+    let until = clock::now() + node.config.deadline;
     let mut half_way = None;
     loop {
         let answer = try_request(node, admin.clone()).await;
@@ -123,11 +123,7 @@ impl Basis {
     /// removal is committed (Ongaro 2014, section 4.2.2). openraft does not allow another change in that
     /// time, so the request must go to its successor.
     fn now(node: &Arc<Node>) -> Result<Basis, AdminError> {
-        let members = {
-            let metrics = node.raft().server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.clone()
-        };
+        let members = node.membership();
         let basis = Basis { members };
         if node.is_leader() && !basis.voters().contains(node.id()) {
             return Err(AdminError::NotLeader(None));
@@ -155,10 +151,7 @@ impl Basis {
             last_membership_log_id: seen,
         };
         let retain = departing == Departing::Stay;
-        let changed = node
-            .raft()
-            .change_membership_if(change, retain, [unchanged])
-            .await;
+        let changed = node.raft.change_membership_if(change, retain, [unchanged]).await;
         let changed = changed.map(|changed| changed.log_id);
         changed.map_err(|error| match error {
             // A change's second step has its own precondition, so only a mismatch with `seen` means that
@@ -171,20 +164,13 @@ impl Basis {
             ),
             error => match refusal(error) {
                 // The first of the change's two steps is already in the log.
-                AdminError::NotLeader(_) if last_change(node) != seen => {
+                AdminError::NotLeader(_) if *node.membership().log_id() != seen => {
                     AdminError::Unknown("leadership was lost during the change: retry".to_owned())
                 }
                 refused => refused,
             },
         })
     }
-}
-
-/// The log id of the latest membership change.
-fn last_change(node: &Arc<Node>) -> Option<LogId> {
-    let metrics = node.raft().server_metrics();
-    let metrics = metrics.borrow_watched();
-    *metrics.membership_config.log_id()
 }
 
 /// What happens to the nodes that stop being voters.
@@ -208,13 +194,7 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
         );
         return Err(AdminError::Refused(refusal));
     }
-    let ask = async {
-        node.caller()
-            .connect(&id, known.as_ref().unwrap_or(&peer))
-            .await?
-            .call(&Request::Probe)
-            .await
-    };
+    let ask = node.caller.probe(&id, known.as_ref().unwrap_or(&peer));
     let probed = match clock::timeout(ANSWER, ask).await {
         Ok(Ok(Reply::Probe(standing))) => Ok(standing),
         Ok(Ok(_)) => Err(format!("{} responds, but is not a kvnode", peer.raft)),
@@ -223,10 +203,7 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
     };
     let standing = probed.map_err(AdminError::Refused)?;
     if node.shard().is_some() && known.is_none() {
-        node.groups()
-            .check(&id, &peer)
-            .await
-            .map_err(AdminError::Refused)?;
+        node.groups.check(&id, &peer).await.map_err(AdminError::Refused)?;
     }
     let mut member_since = *basis.members.log_id();
     if known.is_none() {
@@ -268,9 +245,9 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
 /// timeout.
 async fn catch_up(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) -> Result<(), AdminError> {
     let until = clock::now() + CATCH_UP;
-    let soon = Duration::from_millis(node.config().election_max_ms);
+    let soon = Duration::from_millis(node.config.election_max_ms);
     loop {
-        let (begun, end) = (clock::now(), node.log().last_index());
+        let (begun, end) = (clock::now(), node.log.last_index());
         while matched(node, id, member_since)? < end {
             if clock::now() > until {
                 return Err(AdminError::Unknown(format!(
@@ -288,7 +265,7 @@ async fn catch_up(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) ->
 /// The highest log index that a member is known to have.
 fn matched(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) -> Result<Option<u64>, AdminError> {
     let lost = |why: &str| AdminError::Unknown(format!("{id} was added as a learner, but {why}: retry"));
-    let metrics = node.raft().metrics();
+    let metrics = node.raft.metrics();
     let metrics = metrics.borrow_watched();
     let members = &metrics.membership_config;
     // The metrics may not show the new member yet.
@@ -347,7 +324,7 @@ async fn transfer(node: &Arc<Node>, to: Option<NodeId>) -> Result<(), AdminError
         return Err(AdminError::Refused(format!("{to} does not respond")));
     }
     let failed = |error: &dyn std::fmt::Display| AdminError::Unknown(error.to_string());
-    node.raft()
+    node.raft
         .trigger()
         .transfer_leader(to.clone())
         .await
@@ -381,7 +358,7 @@ pub(crate) async fn successor(node: &Arc<Node>) -> Option<NodeId> {
 /// A member with the addresses that this node uses for it. The `cluster` setting takes precedence, because the
 /// membership keeps a node's old addresses after the node has moved.
 pub(crate) fn located(node: &Node, id: &NodeId, recorded: &Peer) -> Peer {
-    let configured = node.config().cluster.members().get(id);
+    let configured = node.config.cluster.members().get(id);
     Peer {
         incarnation: recorded.incarnation,
         ..configured.unwrap_or(recorded).clone()
@@ -390,31 +367,30 @@ pub(crate) fn located(node: &Node, id: &NodeId, recorded: &Peer) -> Peer {
 
 /// The members that vote.
 pub(crate) fn voters(node: &Arc<Node>) -> BTreeSet<NodeId> {
-    let metrics = node.raft().server_metrics();
-    let metrics = metrics.borrow_watched();
-    metrics.membership_config.membership().voter_ids().collect()
+    node.membership().membership().voter_ids().collect()
 }
 
 /// The voters after the change in progress, if any, has completed.
 fn voters_to_be(node: &Arc<Node>) -> BTreeSet<NodeId> {
-    let metrics = node.raft().server_metrics();
-    let metrics = metrics.borrow_watched();
-    let halves = metrics.membership_config.membership().get_joint_config();
+    let members = node.membership();
+    let halves = members.membership().get_joint_config();
     halves.last().cloned().unwrap_or_default()
 }
 
 /// The members that respond to a probe now. Past heartbeats are not used, because a node that has just died
 /// must not count.
 async fn answering(node: &Arc<Node>, members: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-    let caller = node.caller();
+    let caller = &node.caller;
     let ask = |id: &NodeId| {
         let (id, peer, caller) = (id.clone(), node.peer(id), caller.clone());
         let own = id == *node.id();
         tokio::spawn(async move {
             let peer = peer?;
             if !own {
-                let answer = async { caller.connect(&id, &peer).await?.call(&Request::Probe).await };
-                clock::timeout(ANSWER, answer).await.ok()?.ok()?;
+                clock::timeout(ANSWER, caller.probe(&id, &peer))
+                    .await
+                    .ok()?
+                    .ok()?;
             }
             Some(id)
         })

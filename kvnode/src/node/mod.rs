@@ -32,7 +32,7 @@ use self::fence::Fence;
 use self::groups::Groups;
 use self::in_flight::Work;
 use self::request_stats::Requests;
-use self::service::{CONFIRM, Forward, RETRY, ReadGate, Service};
+use self::service::{CONFIRM, RETRY, ReadGate, Service};
 use self::throttle::Throttle;
 use crate::config::Config;
 use crate::config::cluster::{NodeId, Peer};
@@ -43,7 +43,7 @@ use crate::raft::hooks::Rules;
 use crate::raft::log::{LogStore, Room};
 use crate::raft::machine::Machine;
 use crate::raft::proposals::{Proposals, Refused};
-use crate::raft::{self, Raft, TypeConfig};
+use crate::raft::{self, Raft, StoredMembership, TypeConfig};
 use crate::rpc::dial::Caller;
 use crate::rpc::link::{LinkError, Links};
 use crate::rpc::message::{Proof, Refusal, Reply, Request, Standing};
@@ -113,31 +113,46 @@ impl Recency {
 /// A running node.
 pub struct Node {
     id: NodeId,
-    config: Config,
-    incarnation: u64,
-    raft: Raft,
+    /// The node's configuration.
+    pub(crate) config: Config,
+    /// The random number in its data directory.
+    pub(crate) incarnation: u64,
+    /// The consensus engine.
+    pub(crate) raft: Raft,
     proposals: Proposals,
-    machine: Machine,
+    /// The replicated state.
+    pub(crate) machine: Machine,
     rules: Arc<dyn Rules>,
     time: Mutex<LeaderClock>,
-    log: LogStore,
+    /// The log.
+    pub(crate) log: LogStore,
     /// Held, so that no other process uses the directory.
     _lock: fs::File,
-    caller: Caller,
+    /// The dialer for connections to other nodes.
+    pub(crate) caller: Caller,
     links: Links,
-    groups: Groups,
+    /// The connections to other groups.
+    pub(crate) groups: Groups,
     fence: Fence,
-    throttle: Throttle,
-    keyring: Arc<Keyring>,
-    work: Work,
-    gate: ReadGate,
+    /// The limit on writes to slots that are being copied.
+    pub(crate) throttle: Throttle,
+    /// The node's certificates, trusted CAs and tokens.
+    pub(crate) keyring: Arc<Keyring>,
+    /// The requests in flight.
+    pub(crate) work: Work,
+    /// The reads that wait for a confirmation.
+    pub(crate) gate: ReadGate,
     under_way: Arc<Semaphore>,
     entries_calls: Arc<Semaphore>,
     heartbeat_calls: Arc<Semaphore>,
-    requests: Requests,
-    intake: Intake,
-    long_answers: Semaphore,
-    backups: Backups,
+    /// The request counters and latencies.
+    pub(crate) requests: Requests,
+    /// The memory budget for request and response bodies.
+    pub(crate) intake: Intake,
+    /// The semaphore that limits concurrent encoding of large responses.
+    pub(crate) long_answers: Semaphore,
+    /// The status of this node's backups.
+    pub(crate) backups: Backups,
     recency: Mutex<Recency>,
     /// When this node last heard from a leader; initially, when it started.
     called: Mutex<Instant>,
@@ -198,46 +213,6 @@ impl Node {
         &self.id
     }
 
-    /// The node's configuration.
-    pub fn config(&self) -> &Config {
-        &self.config
-    }
-
-    /// The random number in its data directory.
-    pub fn incarnation(&self) -> u64 {
-        self.incarnation
-    }
-
-    /// The dialer for connections to other nodes.
-    pub fn caller(&self) -> &Caller {
-        &self.caller
-    }
-
-    /// The node's certificates, trusted CAs and tokens.
-    pub fn keyring(&self) -> &Arc<Keyring> {
-        &self.keyring
-    }
-
-    /// The requests in flight.
-    pub fn work(&self) -> &Work {
-        &self.work
-    }
-
-    /// The consensus engine.
-    pub fn raft(&self) -> &Raft {
-        &self.raft
-    }
-
-    /// The replicated state.
-    pub fn machine(&self) -> &Machine {
-        &self.machine
-    }
-
-    /// The log.
-    pub fn log(&self) -> &LogStore {
-        &self.log
-    }
-
     /// openraft's view of itself, now.
     pub fn metrics(&self) -> RaftMetrics<TypeConfig> {
         self.raft.metrics().borrow_watched().clone()
@@ -265,9 +240,16 @@ impl Node {
 
     /// A member's addresses, according to the membership that this node knows.
     pub fn peer(&self, id: &NodeId) -> Option<Peer> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_node(id).cloned()
+        self.membership().membership().get_node(id).cloned()
+    }
+
+    /// The newest membership that this node knows, whether or not it is committed.
+    pub(crate) fn membership(&self) -> Arc<StoredMembership> {
+        self.raft
+            .server_metrics()
+            .borrow_watched()
+            .membership_config
+            .clone()
     }
 
     /// A member's HTTP address. The configuration takes precedence over the membership, since the node may
@@ -284,9 +266,8 @@ impl Node {
 
     /// The members of this node's group, at the addresses that it uses for them.
     pub(crate) fn members(&self) -> Members {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership().nodes().map(|(id, peer)| {
+        let stored = self.membership();
+        let members = stored.membership().nodes().map(|(id, peer)| {
             let peer = self.config.cluster.members().get(id).unwrap_or(peer).clone();
             (
                 id.clone(),
@@ -304,30 +285,17 @@ impl Node {
         self.machine.look(|state| state.shard().cloned())
     }
 
-    /// The connections to other groups.
-    pub(crate) fn groups(&self) -> &Groups {
-        &self.groups
-    }
-
-    /// The limit on writes to slots that are being copied.
-    pub(crate) fn throttle(&self) -> &Throttle {
-        &self.throttle
-    }
-
     /// The random numbers in the data directories of this node and of its group's members.
     pub(crate) fn incarnations(&self) -> BTreeSet<u64> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership().nodes();
+        let stored = self.membership();
+        let members = stored.membership().nodes();
         let recorded = members.filter_map(|(_, peer)| peer.incarnation);
         recorded.chain([self.incarnation]).collect()
     }
 
     /// This node's reply to a probe from `asker`.
     pub fn standing(&self, asker: &NodeId) -> Standing {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let members = &metrics.membership_config;
+        let members = self.membership();
         let known = members.membership().get_node(asker);
         Standing {
             incarnation: self.incarnation,
@@ -340,48 +308,19 @@ impl Node {
     /// Sends a command one hop to the leader.
     ///
     /// # Errors
-    /// [`Forward`] says whether the leader may have proposed the command.
-    pub async fn forward(
-        &self,
-        leader: &NodeId,
-        command: Command,
-    ) -> Result<Result<Applied, Refusal>, Forward> {
+    /// [`Refusal::Unknown`] if the leader may have proposed the command; any other refusal if it has not.
+    pub async fn forward(&self, leader: &NodeId, command: Command) -> Result<Applied, Refusal> {
         match self
             .ask(leader, Request::Propose(command, request_id::current()))
             .await
         {
-            Ok(Reply::Propose(answer)) => Ok(answer),
-            Ok(other) => Err(Forward::Broken(format!(
+            Ok(Reply::Propose(answer)) => answer,
+            Ok(other) => Err(Refusal::Unknown(format!(
                 "unexpected reply from {leader}: {other:?}"
             ))),
-            Err(error @ LinkError::NotSent { .. }) => Err(Forward::NotSent(error.to_string())),
-            Err(error @ LinkError::Broken { .. }) => Err(Forward::Broken(error.to_string())),
+            Err(LinkError::NotSent { .. }) => Err(Refusal::NotLeader(None)),
+            Err(error @ LinkError::Broken { .. }) => Err(Refusal::Unknown(error.to_string())),
         }
-    }
-
-    /// The request counters and latencies.
-    pub fn requests(&self) -> &Requests {
-        &self.requests
-    }
-
-    /// The memory budget for request and response bodies.
-    pub fn intake(&self) -> &Intake {
-        &self.intake
-    }
-
-    /// The semaphore that limits concurrent encoding of large responses.
-    pub fn long_answers(&self) -> &Semaphore {
-        &self.long_answers
-    }
-
-    /// The status of this node's backups.
-    pub fn backups(&self) -> &Backups {
-        &self.backups
-    }
-
-    /// The reads that wait for a confirmation.
-    pub fn gate(&self) -> &ReadGate {
-        &self.gate
     }
 
     /// Sends a request to another member.

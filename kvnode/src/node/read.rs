@@ -86,7 +86,7 @@ pub(crate) async fn get<S: Service>(
     freshen(service, freshness, deadline).await?;
     let node = service.node();
     let lag_ms = lag_ms(node, freshness.level);
-    let (index, found) = node.machine().look(|state| match state.elsewhere(key) {
+    let (index, found) = node.machine.look(|state| match state.elsewhere(key) {
         Some(group) => Err(RouteError::Elsewhere(group)),
         None => Ok((state.revision(), state.get(key).cloned())),
     })?;
@@ -109,7 +109,7 @@ pub(crate) async fn scan<S: Service>(
     let node = service.node();
     let lag_ms = lag_ms(node, freshness.level);
     // A clone shares the map, so the lock is not held during the scan.
-    let state = node.machine().look(State::clone);
+    let state = node.machine.look(State::clone);
     let entries = state.scan(&scan.prefix, scan.after.as_deref());
     Ok(Read {
         found: scan.page(
@@ -128,7 +128,7 @@ pub(crate) async fn freshen<S: Service>(
     Freshness { mut level, min_index }: Freshness,
     deadline: Instant,
 ) -> Result<(), RouteError> {
-    let machine = service.node().machine();
+    let machine = &service.node().machine;
     match min_index.filter(|index| *index > machine.look(State::revision)) {
         // In a sharded cluster, `min_index` may come from another group, and this group may never reach it. So read
         // linearizably instead of waiting, which also sees all of the client's writes.

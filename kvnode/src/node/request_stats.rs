@@ -17,7 +17,7 @@ pub(crate) const ROUTES: [&str; 10] = [
 
 /// Request counters and latencies.
 #[derive(Debug, Default)]
-pub struct Requests {
+pub(crate) struct Requests {
     pub(crate) latencies: [Histogram; ROUTES.len()],
     pub(crate) answers: Mutex<BTreeMap<(usize, u16), u64>>,
     pub(crate) refused: AtomicU64,
@@ -30,18 +30,18 @@ const LOGS_PER_SECOND: u32 = 10;
 
 impl Requests {
     /// The generator of request ids.
-    pub fn tags(&self) -> &Tags {
+    pub(crate) fn tags(&self) -> &Tags {
         &self.tags
     }
 
     /// Counts a connection rejected at the connection limit.
-    pub fn count_refused(&self) {
+    pub(crate) fn count_refused(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Whether another failed request may be logged. The rate limit keeps an outage from burying its own
     /// cause in the log.
-    pub fn may_tell(&self) -> bool {
+    pub(crate) fn may_tell(&self) -> bool {
         let now = clock::wall_ms() / 1000;
         let mut log_window = self.log_window.lock();
         if log_window.0 != now {
@@ -52,7 +52,7 @@ impl Requests {
     }
 
     /// Counts an answered request.
-    pub fn count(&self, path: &str, status: u16, took: Duration) {
+    pub(crate) fn count(&self, path: &str, status: u16, took: Duration) {
         let first = path.trim_start_matches('/').split('/').next().unwrap_or("");
         let route = ROUTES
             .iter()

@@ -48,7 +48,7 @@ pub trait Service: Sized + Send + Sync + 'static {
     ) -> impl Future<Output = Result<AppendEntriesResponse<TypeConfig>, String>> + Send {
         async move {
             self.node()
-                .raft()
+                .raft
                 .append_entries(request)
                 .await
                 .map_err(|error| error.to_string())
@@ -63,7 +63,7 @@ pub trait Service: Sized + Send + Sync + 'static {
         ballot: Ballot,
     ) -> impl Future<Output = Result<VoteResponse<TypeConfig>, String>> + Send {
         async move {
-            let raft = self.node().raft();
+            let raft = &self.node().raft;
             let answer = match ballot {
                 Ballot::Vote => raft.vote(request).await,
                 Ballot::PreVote => raft.pre_vote(request).await,
@@ -80,7 +80,7 @@ pub trait Service: Sized + Send + Sync + 'static {
     fn barrier(self: &Arc<Self>, deadline: Instant) -> impl Future<Output = Result<(), ReadError>> + Send {
         async move {
             let index = ReadGate::index(self, deadline).await?;
-            let applied = self.node().machine().wait_applied(index);
+            let applied = self.node().machine.wait_applied(index);
             clock::until(deadline, applied)
                 .await
                 .map_err(|_| ReadError::Timeout)
@@ -113,12 +113,8 @@ pub trait Service: Sized + Send + Sync + 'static {
                             .map_err(|_| WriteError::Timeout)?
                     }
                     Some(leader) => {
-                        match clock::until(deadline, node.forward(&leader, command.clone())).await {
-                            Ok(Ok(answer)) => answer,
-                            Ok(Err(Forward::NotSent(_))) => Err(Refusal::NotLeader(None)),
-                            Ok(Err(Forward::Broken(why))) => return Err(WriteError::Unknown(why)),
-                            Err(_) => return Err(WriteError::Timeout),
-                        }
+                        let forwarded = clock::until(deadline, node.forward(&leader, command.clone()));
+                        forwarded.await.map_err(|_| WriteError::Timeout)?
                     }
                     None => Err(Refusal::NotLeader(None)),
                 };
@@ -163,7 +159,7 @@ pub trait Service: Sized + Send + Sync + 'static {
                         let asked = clock::until(deadline, confirm(self, Proof::Lease)).await;
                         match asked.map_err(|_| ReadError::Timeout)? {
                             Ok(index) => {
-                                let applied = self.node().machine().wait_applied(index);
+                                let applied = self.node().machine.wait_applied(index);
                                 return clock::until(deadline, applied)
                                     .await
                                     .map_err(|_| ReadError::Timeout);
@@ -199,15 +195,6 @@ pub enum Level {
     Lease,
     /// The node's local state, however old.
     Stale,
-}
-
-/// Why a forwarded command has no answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Forward {
-    /// Nothing left this node.
-    NotSent(String),
-    /// It may have been proposed.
-    Broken(String),
 }
 
 /// Why a command has no outcome.
@@ -263,7 +250,7 @@ pub(crate) const CONFIRM: Duration = Duration::from_millis(500);
 /// A confirmation serves every read that began before it did; a read that begins while one runs waits for
 /// the next. So a burst of reads costs two rounds of messages, on the leader and on every other node alike.
 #[derive(Default)]
-pub struct ReadGate {
+pub(crate) struct ReadGate {
     inner: Mutex<Gate>,
 }
 
@@ -286,12 +273,12 @@ impl ReadGate {
     ///
     /// # Errors
     /// If no index is confirmed by the deadline.
-    pub async fn index<S: Service>(service: &Arc<S>, deadline: Instant) -> Result<u64, ReadError> {
+    pub(crate) async fn index<S: Service>(service: &Arc<S>, deadline: Instant) -> Result<u64, ReadError> {
         let begun = clock::now();
         loop {
             let (sender, index) = oneshot::channel();
             let start = {
-                let mut gate = service.node().gate().inner.lock();
+                let mut gate = service.node().gate.inner.lock();
                 gate.waiting.push(sender);
                 !std::mem::replace(&mut gate.running, true)
             };
@@ -313,7 +300,7 @@ impl ReadGate {
 async fn rounds<S: Service>(service: Arc<S>) {
     loop {
         let waiting = {
-            let mut gate = service.node().gate().inner.lock();
+            let mut gate = service.node().gate.inner.lock();
             if gate.waiting.is_empty() {
                 gate.running = false;
                 return;
@@ -323,7 +310,7 @@ async fn rounds<S: Service>(service: Arc<S>) {
         let round = clock::timeout(CONFIRM, confirm(&service, Proof::Quorum)).await;
         let result = round.unwrap_or(Err(ReadError::Timeout));
         if let Ok(index) = result {
-            service.node().gate().inner.lock().confirmed = Some((clock::now(), index));
+            service.node().gate.inner.lock().confirmed = Some((clock::now(), index));
         }
         for waiter in waiting {
             let _ = waiter.send(result.clone());

@@ -124,7 +124,7 @@ impl<S: Service> Watch<S> {
     /// Starts after the index `from`, or else after every write that was acknowledged before the call.
     pub(crate) async fn start(service: Arc<S>, keys: Keys, from: Option<u64>) -> Result<Self, WatchError> {
         let confirmed = is_up_to_date(&service).await;
-        let (after, kept) = service.node().machine().look_at_feed(|feed, applied| {
+        let (after, kept) = service.node().machine.look_at_feed(|feed, applied| {
             let after = from.unwrap_or(applied);
             (after, feed.after(after).is_some())
         });
@@ -149,8 +149,8 @@ impl<S: Service> Watch<S> {
             let node = self.service.node();
             tokio::select! {
                 biased;
-                () = node.work().ending() => return Err(WatchError::Stopping),
-                () = node.machine().wait_revision(self.after + 1) => {}
+                () = node.work.ending() => return Err(WatchError::Stopping),
+                () = node.machine.wait_revision(self.after + 1) => {}
                 confirmed = self.confirm_when_idle(keep_alive) => {
                     if !confirmed {
                         return Err(WatchError::CutOff { after: self.after });
@@ -176,15 +176,15 @@ impl<S: Service> Watch<S> {
         let idle_since = clock::now();
         clock::sleep(CONFIRM_AFTER.min(at_latest.saturating_duration_since(idle_since))).await;
         let node = self.service.node();
-        let confirmed = node.gate().confirmed_since(idle_since);
-        confirmed.is_some_and(|index| index <= node.machine().look(State::applied))
+        let confirmed = node.gate.confirmed_since(idle_since);
+        confirmed.is_some_and(|index| index <= node.machine.look(State::applied))
             || is_up_to_date(&self.service).await
     }
 
     /// Takes the next matching changes, if any, and moves past the entries that were examined.
     pub(crate) fn advance(&mut self) -> Result<Batch, WatchError> {
         let after = self.after;
-        let found = self.service.node().machine().look_at_feed(|feed, applied| {
+        let found = self.service.node().machine.look_at_feed(|feed, applied| {
             let mut all = feed.after(after)?.peekable();
             let (mut batch, mut examined) = (Batch::default(), 0);
             while let Some((index, change)) = all.next() {
@@ -209,7 +209,7 @@ impl<S: Service> Watch<S> {
 
 /// Whether the node has applied every write that was acknowledged before the call.
 async fn is_up_to_date<S: Service>(service: &Arc<S>) -> bool {
-    let elections = CONFIRM_ELECTIONS * Duration::from_millis(service.node().config().election_max_ms);
+    let elections = CONFIRM_ELECTIONS * Duration::from_millis(service.node().config.election_max_ms);
     let deadline = clock::now() + CONFIRM_WITHIN.max(elections);
     service.barrier(deadline).await.is_ok()
 }

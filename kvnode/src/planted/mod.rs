@@ -140,9 +140,9 @@ pub fn run(config: Config, ready: Ready) -> Running {
     let bugs = Bugs::of(&config);
     let seams = Seams {
         rules: Arc::new(machine::PlantedRules::new(config.id.clone(), bugs.clone())),
-        keeping: Arc::new(storage::PlantedKeeping::new(bugs.clone())),
+        keeping: Arc::new(bugs.clone()),
     };
-    let disk = Arc::new(storage::PlantedDisk::new(bugs.clone()));
+    let disk = Arc::new(storage::PlantedDisk { bugs: bugs.clone() });
     let wrap = |node| Arc::new(service::Planted::new(node, bugs));
     Box::pin(crate::run::run(config, disk, seams, wrap, ready))
 }

@@ -43,7 +43,7 @@ impl Planted {
     /// What this node knows to be committed, confirmed or not.
     fn committed(&self) -> u64 {
         self.node
-            .raft()
+            .raft
             .data_metrics()
             .borrow_watched()
             .local_committed
@@ -58,7 +58,7 @@ impl Planted {
         value: &Arc<str>,
     ) -> Result<Applied, Refusal> {
         let index = self.read_index().await?;
-        let current = self.node.machine().look(|state| state.get(key).cloned());
+        let current = self.node.machine.look(|state| state.get(key).cloned());
         if !expected.holds(current.as_ref()) {
             let outcome = Outcome::Mismatch { current };
             return Ok(Applied {
@@ -79,7 +79,7 @@ impl Planted {
     /// The same for a transaction that compares.
     async fn txn_in_two_steps(&self, txn: &Txn) -> Result<Applied, Refusal> {
         self.read_index().await?;
-        let holds = self.node.machine().look(|state| {
+        let holds = self.node.machine.look(|state| {
             let mut compared = txn.compare.iter();
             compared.all(|(key, expected)| expected.holds(state.get(key)))
         });
@@ -100,7 +100,7 @@ impl Planted {
     /// Waits until this node has applied every write acknowledged so far.
     async fn read_index(&self) -> Result<u64, Refusal> {
         let index = self.node.confirm(Proof::Quorum).await?;
-        self.node.machine().wait_applied(index).await;
+        self.node.machine.wait_applied(index).await;
         Ok(index)
     }
 }
@@ -119,7 +119,7 @@ impl Service for Planted {
                 self.txn_in_two_steps(txn).await
             }
             Operation::Set { .. } if self.has(Bug::AckBeforeCommit) && self.node.is_leader() => {
-                let index = self.node.log().last_index().unwrap_or(0) + 1;
+                let index = self.node.log.last_index().unwrap_or(0) + 1;
                 let node = self.node.clone();
                 tokio::spawn(async move { node.propose(command).await });
                 Ok(Applied {
@@ -159,7 +159,7 @@ impl Service for Planted {
             return Ok(());
         }
         let index = ReadGate::index(self, deadline).await?;
-        let applied = self.node.machine().wait_applied(index);
+        let applied = self.node.machine.wait_applied(index);
         clock::until(deadline, applied)
             .await
             .map_err(|_| ReadError::Timeout)
@@ -179,18 +179,14 @@ impl Service for Planted {
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, String> {
         let prev = request.prev_log_id.map(|log_id| log_id.index);
-        let lacks = prev > self.node.log().last_index();
+        let lacks = prev > self.node.log.last_index();
         if self.has(Bug::AppendEntriesIgnoresPrev) && lacks && !request.entries.is_empty() {
             // Strip the request down to a heartbeat. Its success then acknowledges entries that were never stored.
             request.entries.clear();
             request.prev_log_id = None;
             request.leader_commit = None;
         }
-        self.node
-            .raft()
-            .append_entries(request)
-            .await
-            .map_err(|error| error.to_string())
+        self.node.append_entries(request).await
     }
 
     async fn vote(
@@ -200,14 +196,9 @@ impl Service for Planted {
         ballot: Ballot,
     ) -> Result<VoteResponse<TypeConfig>, String> {
         if self.has(Bug::MemberRemovedStillVotes) && self.node.peer(from).is_none() {
-            let last = self.node.raft().data_metrics().borrow_watched().last_log;
+            let last = self.node.raft.data_metrics().borrow_watched().last_log;
             return Ok(VoteResponse::new(request.vote, last, true));
         }
-        let raft = self.node.raft();
-        let answer = match ballot {
-            Ballot::Vote => raft.vote(request).await,
-            Ballot::PreVote => raft.pre_vote(request).await,
-        };
-        answer.map_err(|error| error.to_string())
+        self.node.vote(from, request, ballot).await
     }
 }

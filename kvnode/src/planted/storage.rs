@@ -14,25 +14,13 @@ const DROPPED: usize = 8;
 /// The largest plausible batch, in bytes. A larger length field is garbage.
 const LONGEST: usize = 1 << 24;
 
-/// Log hooks that lose votes or entries.
-pub(super) struct PlantedKeeping {
-    bugs: Bugs,
-}
-
-impl PlantedKeeping {
-    /// Creates the hooks with these bugs.
-    pub(super) fn new(bugs: Bugs) -> PlantedKeeping {
-        PlantedKeeping { bugs }
-    }
-}
-
-impl LogHooks for PlantedKeeping {
+impl LogHooks for Bugs {
     fn keeps(&self, record: &Record) -> bool {
-        !(self.bugs.has(Bug::VoteNotPersisted) && matches!(record, Record::Vote(_)))
+        !(self.has(Bug::VoteNotPersisted) && matches!(record, Record::Vote(_)))
     }
 
     fn found(&self, mut kept: Kept) -> Kept {
-        if self.bugs.has(Bug::LogTruncatedOnRestart) {
+        if self.has(Bug::LogTruncatedOnRestart) {
             let left = kept.entries.len().saturating_sub(DROPPED);
             // The first entry is the membership; a node without it would not start.
             kept.entries.truncate(left.max(1));
@@ -46,15 +34,10 @@ impl LogHooks for PlantedKeeping {
 /// A disk on which the log is not synced, or whose torn batches are patched up.
 #[derive(Clone)]
 pub(super) struct PlantedDisk {
-    bugs: Bugs,
+    pub(super) bugs: Bugs,
 }
 
 impl PlantedDisk {
-    /// Creates the disk with these bugs.
-    pub(super) fn new(bugs: Bugs) -> PlantedDisk {
-        PlantedDisk { bugs }
-    }
-
     /// Whether this file or directory is synced: snapshots always are.
     fn syncs(&self, path: &Path) -> bool {
         let of_log = |path: &Path| path.file_name().is_some_and(|name| name == "log");

@@ -1,6 +1,6 @@
 //! The data directory: its owner, the log and the snapshots.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -34,13 +34,8 @@ pub struct DataDir {
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// An I/O error.
-    #[error("{path}: {error}")]
-    Io {
-        /// The file or directory.
-        path: String,
-        /// The underlying error.
-        error: std::io::Error,
-    },
+    #[error("{0}: {1}")]
+    Io(PathBuf, std::io::Error),
     /// It belongs to another node or cluster.
     #[error(
         "{path} belongs to node {node} of cluster '{cluster}': to use it, start with --node {node} --cluster-id \
@@ -48,7 +43,7 @@ pub enum DataDirError {
     )]
     Foreign {
         /// The directory.
-        path: String,
+        path: PathBuf,
         /// The node that owns it.
         node: String,
         /// That node's cluster.
@@ -56,38 +51,24 @@ pub enum DataDirError {
     },
     /// The owner file, `node.json`, is damaged.
     #[error(
-        "{path} is damaged: remove this node from the cluster and add it again with an empty directory, never with an older copy of this one; if no other node has its data, `kvnode backup --from-dir` still reads it"
+        "{0} is damaged: remove this node from the cluster and add it again with an empty directory, never with an older copy of this one; if no other node has its data, `kvnode backup --from-dir` still reads it"
     )]
-    Damaged {
-        /// The file.
-        path: String,
-    },
+    Damaged(PathBuf),
     /// A snapshot is missing: the log begins after entries that nothing holds any more.
     #[error(
-        "{path} has no snapshot up to entry {index}, after which the log starts: remove this node from the cluster \
+        "{0} has no snapshot up to entry {1}, after which the log starts: remove this node from the cluster \
          and add it again with an empty directory, never with an older copy of this one"
     )]
-    NoSnapshot {
-        /// Where it should be.
-        path: String,
-        /// The last entry that is missing.
-        index: u64,
-    },
+    NoSnapshot(PathBuf, u64),
     /// The directory has been used, but its log, which held the node's votes and entries, is missing.
     #[error(
-        "{path} holds no log, although this data directory has been used: check that its disk is mounted, or remove \
+        "{0} holds no log, although this data directory has been used: check that its disk is mounted, or remove \
          this node from the cluster and add it again with an empty directory"
     )]
-    NoLog {
-        /// Where it should be.
-        path: String,
-    },
+    NoLog(PathBuf),
     /// A restore into the directory did not finish.
-    #[error("{path} holds an incomplete restore: empty it and restore again")]
-    Restoring {
-        /// The directory.
-        path: String,
-    },
+    #[error("{0} holds an incomplete restore: empty it and restore again")]
+    Restoring(PathBuf),
     /// The log cannot be used.
     #[error(transparent)]
     Log(#[from] WalError),
@@ -96,7 +77,7 @@ pub enum DataDirError {
 impl DataDirError {
     /// Whether the disk was full, which may be temporary.
     pub fn is_full_disk(&self) -> bool {
-        let (DataDirError::Io { error, .. } | DataDirError::Log(WalError::Io { error, .. })) = self else {
+        let (DataDirError::Io(_, error) | DataDirError::Log(WalError::Io { error, .. })) = self else {
             return false;
         };
         fs::is_full(error)
@@ -143,10 +124,7 @@ impl DataDir {
         keeping: Arc<dyn LogHooks>,
     ) -> Result<DataDir, DataDirError> {
         let path = &config.data_dir;
-        let failed = |path: &Path, error| DataDirError::Io {
-            path: path.display().to_string(),
-            error,
-        };
+        let failed = |path: &Path, error| DataDirError::Io(path.to_owned(), error);
         fs::create_dir_all(path).map_err(|error| failed(path, error))?;
         let lock = fs::lock(&path.join("lock")).map_err(|error| failed(path, error))?;
         let marker = path.join(RESTORING);
@@ -154,9 +132,7 @@ impl DataDir {
             .map_err(|error| failed(&marker, error))?
             .is_some()
         {
-            return Err(DataDirError::Restoring {
-                path: path.display().to_string(),
-            });
+            return Err(DataDirError::Restoring(path.clone()));
         }
         let known = incarnation(config)?;
         // Opened first, because it removes unfinished snapshots: on a full disk the log may need that space.
@@ -165,9 +141,7 @@ impl DataDir {
             SnapshotDir::open(disk.clone(), &snapshots).map_err(|error| failed(&snapshots, error))?;
         let log = path.join("log");
         if known.is_some() && !fs::list(&log).is_ok_and(|files| !files.is_empty()) {
-            return Err(DataDirError::NoLog {
-                path: log.display().to_string(),
-            });
+            return Err(DataDirError::NoLog(log));
         }
         // An earlier version, or a copy, may have left these readable by all.
         for folder in ["log", "snapshots"].map(|name| path.join(name)) {
@@ -223,10 +197,10 @@ pub(crate) fn check_snapshot(
     held: Option<LogId>,
 ) -> Result<(), DataDirError> {
     match purged {
-        Some(purged) if held.is_none_or(|held| held.index < purged.index) => Err(DataDirError::NoSnapshot {
-            path: directory.join("snapshots").display().to_string(),
-            index: purged.index,
-        }),
+        Some(purged) if held.is_none_or(|held| held.index < purged.index) => Err(DataDirError::NoSnapshot(
+            directory.join("snapshots"),
+            purged.index,
+        )),
         _ => Ok(()),
     }
 }
@@ -237,12 +211,8 @@ pub(crate) fn check_snapshot(
 /// [`DataDirError::Io`] and [`DataDirError::Damaged`].
 pub(crate) fn owner(directory: &Path) -> Result<Option<Owner>, DataDirError> {
     let file = directory.join("node.json");
-    let path = file.display().to_string();
-    let bytes = fs::read_if_there(&file).map_err(|error| DataDirError::Io {
-        path: path.clone(),
-        error,
-    })?;
-    let damaged = || DataDirError::Damaged { path };
+    let bytes = fs::read_if_there(&file).map_err(|error| DataDirError::Io(file.clone(), error))?;
+    let damaged = || DataDirError::Damaged(file);
     bytes
         .map(|bytes| Owner::read(&bytes).ok_or_else(damaged))
         .transpose()
@@ -267,10 +237,7 @@ pub(crate) fn write_owner(
     };
     owner.crc32 = Some(owner.sum());
     let text = serde_json::to_vec_pretty(&owner).expect("four fields encode");
-    fs::write_durably(&file, &text).map_err(|error| DataDirError::Io {
-        path: file.display().to_string(),
-        error,
-    })
+    fs::write_durably(&file, &text).map_err(|error| DataDirError::Io(file, error))
 }
 
 /// The incarnation number of this node's directory; `None` if the directory is not initialized.
@@ -281,7 +248,7 @@ pub(crate) fn incarnation(config: &Config) -> Result<Option<u64>, DataDirError> 
     match owner(&config.data_dir)? {
         Some(owner) if owner.node != config.id.as_str() || owner.cluster != config.cluster_id => {
             Err(DataDirError::Foreign {
-                path: config.data_dir.display().to_string(),
+                path: config.data_dir.clone(),
                 node: owner.node,
                 cluster: owner.cluster,
             })

@@ -69,19 +69,19 @@ pub struct LogStore {
     mirror: Arc<RwLock<Mirror>>,
     queue: Sender<Job>,
     writer: Worker,
-    space: Arc<Space>,
-    /// The error that stopped the writer, if any.
-    failure: Arc<OnceLock<String>>,
-    commits: Arc<Histogram>,
-    /// Bytes of commands on their way to the disk.
-    behind: Arc<AtomicU64>,
-    unsent: Arc<AtomicU64>,
+    shared: Arc<Shared>,
     has_other_rules: bool,
 }
 
-/// What the writer has learned about free space. It notices a full disk sooner than the periodic disk check does.
+/// What the writer shares with the log. It notices a full disk sooner than the periodic disk check does.
 #[derive(Default)]
-struct Space {
+struct Shared {
+    /// The error that stopped the writer, if any.
+    failure: OnceLock<String>,
+    commits: Histogram,
+    /// Bytes of commands on their way to the disk.
+    behind: AtomicU64,
+    unsent: AtomicU64,
     /// A batch is waiting for free space.
     full: AtomicBool,
     /// The headroom could not be replenished since the disk was last checked.
@@ -158,19 +158,13 @@ impl LogStore {
         })?;
         let kept = keeping.found(kept);
         let (queue, jobs) = queue();
-        let space = Arc::new(Space::default());
-        let failure = Arc::new(OnceLock::new());
-        let commits = Arc::new(Histogram::default());
-        let behind = Arc::new(AtomicU64::new(0));
+        let shared = Arc::new(Shared::default());
         let has_other_rules = kept.of_other_rules.is_some();
         let writer = Writer {
             wal,
             jobs,
             keeping,
-            commits: commits.clone(),
-            behind: behind.clone(),
-            space: space.clone(),
-            failure: failure.clone(),
+            shared: shared.clone(),
             committed: None,
             records: Vec::new(),
             waiting: Vec::new(),
@@ -180,18 +174,14 @@ impl LogStore {
             mirror: Arc::new(RwLock::new(Mirror::new(kept))),
             queue,
             writer: Worker::start("log-writer", writer),
-            space,
-            failure,
-            commits,
-            behind,
-            unsent: Arc::default(),
+            shared,
             has_other_rules,
         })
     }
 
     /// The space level after another `coming` bytes of commands have been written.
     pub fn room(&self, coming: u64) -> Room {
-        if self.space.full.load(Ordering::Relaxed) || self.space.short.load(Ordering::Relaxed) {
+        if self.shared.full.load(Ordering::Relaxed) || self.shared.short.load(Ordering::Relaxed) {
             return Room::None;
         }
         let mirror = self.mirror.read();
@@ -221,12 +211,12 @@ impl LogStore {
 
     fn takes_deletes(&self, coming: u64) -> bool {
         let mirror = self.mirror.read();
-        !self.space.full.load(Ordering::Relaxed) && mirror.written + coming <= mirror.deletes_until
+        !self.shared.full.load(Ordering::Relaxed) && mirror.written + coming <= mirror.deletes_until
     }
 
     /// Records the disk's free bytes, which determine how much more deletes may write.
     pub(crate) fn note_free(&self, free: u64) {
-        let usable = free.saturating_add(self.space.headroom.load(Ordering::Relaxed));
+        let usable = free.saturating_add(self.shared.headroom.load(Ordering::Relaxed));
         let usable = usable.saturating_sub(LAST_BYTES + self.behind());
         let mut mirror = self.mirror.write();
         // Allow only half, because a command's weight only estimates its size in the log. The next disk check allows
@@ -241,13 +231,13 @@ impl LogStore {
 
     /// The histogram of batch commit latencies.
     pub fn commits(&self) -> &Histogram {
-        &self.commits
+        &self.shared.commits
     }
 
     /// Records the disk's space level, and the `spare` bytes that can be written before the level drops. Returns the
     /// previous level.
     pub fn note_room(&self, room: Room, spare: u64) -> Room {
-        self.space.short.store(false, Ordering::Relaxed);
+        self.shared.short.store(false, Ordering::Relaxed);
         let mut mirror = self.mirror.write();
         mirror.plenty_until = mirror.written.saturating_add(spare);
         std::mem::replace(&mut mirror.room, room)
@@ -285,12 +275,12 @@ impl LogStore {
     /// sending, can purge them. A follower that still lacks them gets a snapshot. An index of 0 lifts the
     /// restriction.
     pub fn give_up_sending(&self, index: u64) {
-        self.unsent.store(index, Ordering::Relaxed);
+        self.shared.unsent.store(index, Ordering::Relaxed);
     }
 
     /// The index that was last given to [`LogStore::give_up_sending`].
     pub fn unsent(&self) -> u64 {
-        self.unsent.load(Ordering::Relaxed)
+        self.shared.unsent.load(Ordering::Relaxed)
     }
 
     /// The last purged entry, if any. A snapshot covers it.
@@ -342,7 +332,7 @@ impl LogStore {
 
     /// Bytes of commands that wait for this node's disk.
     pub fn behind(&self) -> u64 {
-        self.behind.load(Ordering::Relaxed)
+        self.shared.behind.load(Ordering::Relaxed)
     }
 
     /// Index of the last entry, if there is one.
@@ -363,12 +353,12 @@ impl LogStore {
     }
 
     fn stopped(&self) -> io::Error {
-        let why = self.failure.get().map_or("it panicked", String::as_str);
+        let why = self.shared.failure.get().map_or("it panicked", String::as_str);
         io::Error::other(format!("the log writer has stopped: {why}"))
     }
 
     fn enqueue(&self, records: Records, done: Done) -> io::Result<()> {
-        if self.failure.get().is_some() {
+        if self.shared.failure.get().is_some() {
             return Err(self.stopped());
         }
         // A commit mark alone is not worth an fsync, so it does not wake the writer.
@@ -377,7 +367,7 @@ impl LogStore {
             Records::One(_) => Haste::Presses,
             Records::Entries(entries) => {
                 let weight = entries.iter().map(weight).sum();
-                self.behind.fetch_add(weight, Ordering::Relaxed);
+                self.shared.behind.fetch_add(weight, Ordering::Relaxed);
                 Haste::Presses
             }
         };
@@ -470,10 +460,7 @@ struct Writer {
     wal: Wal,
     jobs: Receiver<Job>,
     keeping: Arc<dyn LogHooks>,
-    commits: Arc<Histogram>,
-    behind: Arc<AtomicU64>,
-    space: Arc<Space>,
-    failure: Arc<OnceLock<String>>,
+    shared: Arc<Shared>,
     /// A commit mark, which rides along with the next batch.
     committed: Option<Record>,
     records: Vec<Record>,
@@ -540,9 +527,9 @@ impl Writer {
             }
         };
         self.records.clear();
-        self.behind.fetch_sub(weight, Ordering::Relaxed);
+        self.shared.behind.fetch_sub(weight, Ordering::Relaxed);
         if let Err(error) = &written {
-            let _ = self.failure.set(error.to_string());
+            let _ = self.shared.failure.set(error.to_string());
         }
         self.waiting.drain(..).for_each(|done| done.notify(&written));
         if written.is_ok() {
@@ -553,9 +540,9 @@ impl Writer {
     }
 
     fn publish_space(&mut self) {
-        self.space.headroom.store(self.wal.headroom(), Ordering::Relaxed);
+        self.shared.headroom.store(self.wal.headroom(), Ordering::Relaxed);
         if self.wal.take_shortage() {
-            self.space.short.store(true, Ordering::Relaxed);
+            self.shared.short.store(true, Ordering::Relaxed);
         }
     }
 
@@ -583,9 +570,9 @@ impl Writer {
         loop {
             let begun = clock::now();
             let written = self.wal.commit(&self.records);
-            self.commits.observe(begun.elapsed());
+            self.shared.commits.observe(begun.elapsed());
             let full = matches!(&written, Err(error) if is_full(error));
-            if full != self.space.full.swap(full, Ordering::Relaxed) {
+            if full != self.shared.full.swap(full, Ordering::Relaxed) {
                 match full {
                     true => warn!("the disk is full: writes are refused until space is freed"),
                     false => warn!("the disk has free space again"),

@@ -178,7 +178,8 @@ impl SnapshotDir {
 
     fn write(&self, path: &Path, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
         let file = self.disk.create(path)?;
-        let mut out = BufWriter::with_capacity(256 << 10, Appending::to(file));
+        let (length, synced) = (0, 0);
+        let mut out = BufWriter::with_capacity(256 << 10, Appending { file, length, synced });
         write_to(&mut out, meta, state)?;
         let out = out.into_inner().map_err(io::IntoInnerError::into_error)?;
         out.file.sync()
@@ -227,16 +228,6 @@ struct Appending {
     length: u64,
     /// How much of it is durable.
     synced: u64,
-}
-
-impl Appending {
-    fn to(file: Box<dyn DiskFile>) -> Self {
-        Appending {
-            file,
-            length: 0,
-            synced: 0,
-        }
-    }
 }
 
 impl Write for Appending {

@@ -25,7 +25,7 @@ const WELCOME: Duration = Duration::from_millis(400);
 
 /// Opens connections to other nodes, using this node's identity and configured addresses.
 #[derive(Clone)]
-pub struct Caller {
+pub(crate) struct Caller {
     protocol: u32,
     config: Arc<Config>,
     keyring: Arc<Keyring>,
@@ -33,7 +33,7 @@ pub struct Caller {
 }
 
 /// An open connection whose [`Hello`] was accepted.
-pub struct Connection {
+pub(crate) struct Connection {
     stream: BufReader<Stream>,
     next: u64,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Refusal {
 
 impl Caller {
     /// A caller with this node's name, cluster and address book.
-    pub fn new(config: &Config, keyring: Arc<Keyring>) -> Caller {
+    pub(crate) fn new(config: &Config, keyring: Arc<Keyring>) -> Caller {
         Caller {
             protocol: PROTOCOL,
             keyring,
@@ -75,7 +75,7 @@ impl Caller {
     ///
     /// # Errors
     /// If the peer times out or refuses. No request has been sent in that case.
-    pub async fn connect(&self, to: &NodeId, peer: &Peer) -> io::Result<Connection> {
+    pub(crate) async fn connect(&self, to: &NodeId, peer: &Peer) -> io::Result<Connection> {
         // The operator's flags are newer than the membership: a node may have moved.
         let address = &self.config.cluster.members().get(to).unwrap_or(peer).raft;
         let opened = self.open(to, address, peer.incarnation).await;
@@ -84,6 +84,11 @@ impl Caller {
             Err(error) => self.reachability.failed(to, address, error),
         }
         opened
+    }
+
+    /// Asks a peer for its standing, on a new connection.
+    pub(crate) async fn probe(&self, to: &NodeId, peer: &Peer) -> io::Result<Reply> {
+        self.connect(to, peer).await?.call(&Request::Probe).await
     }
 
     async fn open(&self, to: &NodeId, address: &str, to_incarnation: Option<u64>) -> io::Result<Connection> {
@@ -117,10 +122,10 @@ impl Caller {
     /// Wraps a connection in TLS, if mutual TLS between nodes is configured.
     async fn secured(&self, address: &str, stream: net::TcpStream) -> io::Result<Stream> {
         match self.keyring.peer_connector() {
-            None => Ok(Stream::Plain(stream)),
+            None => Ok(Box::new(stream)),
             Some(tls) => {
                 let name = pem::server_name(address)?;
-                Ok(Stream::Opened(Box::new(tls.connect(name, stream).await?)))
+                Ok(Box::new(tls.connect(name, stream).await?))
             }
         }
     }
@@ -131,7 +136,7 @@ impl Connection {
     ///
     /// # Errors
     /// When the connection breaks; whether the request took effect is then unknown.
-    pub async fn call(&mut self, request: &Request) -> io::Result<Reply> {
+    pub(crate) async fn call(&mut self, request: &Request) -> io::Result<Reply> {
         self.next += 1;
         let mut bytes = Vec::new();
         frame::encode(&(self.next, request), &mut bytes);
@@ -149,7 +154,7 @@ impl Connection {
     }
 
     /// Returns the stream, for callers that match replies to requests themselves.
-    pub fn into_stream(self) -> BufReader<Stream> {
+    pub(crate) fn into_stream(self) -> BufReader<Stream> {
         self.stream
     }
 }

@@ -17,7 +17,7 @@ tokio::task_local! {
 
 /// Generates request ids that are unique across nodes and restarts.
 #[derive(Debug)]
-pub struct Tags {
+pub(crate) struct Tags {
     base: u64,
     made: AtomicU64,
 }
@@ -33,7 +33,7 @@ impl Default for Tags {
 
 impl Tags {
     /// Returns the client's request id if it is short and printable, and a new one otherwise.
-    pub fn of(&self, given: Option<&[u8]>) -> Arc<str> {
+    pub(crate) fn of(&self, given: Option<&[u8]>) -> Arc<str> {
         let is_valid =
             |text: &&[u8]| (1..=LONGEST).contains(&text.len()) && text.iter().all(u8::is_ascii_graphic);
         match given

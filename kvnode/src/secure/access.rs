@@ -82,7 +82,7 @@ impl Access {
     pub async fn connect(&self, url: &str) -> io::Result<Stream> {
         let address = address(url);
         if !url.starts_with("https://") {
-            return Ok(Stream::Plain(net::connect(address).await?));
+            return Ok(Box::new(net::connect(address).await?));
         }
         let tls = self.tls.as_ref().ok_or_else(|| {
             let what = format!("{url} uses TLS: pass its CA certificate with --cacert FILE");
@@ -90,7 +90,7 @@ impl Access {
         })?;
         let name = pem::server_name(address)?;
         let stream = tls.connect(name, net::connect(address).await?).await?;
-        Ok(Stream::Opened(Box::new(stream)))
+        Ok(Box::new(stream))
     }
 
     /// The value of the `Authorization` header, if there is a token.

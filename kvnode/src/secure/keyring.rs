@@ -173,10 +173,7 @@ fn check_peer_identity(files: &SecureFiles, address: &str) -> Result<(), SecureE
     let Some((identity, ca)) = &files.peers else {
         return Ok(());
     };
-    let wrong = |what: String| SecureError::Content {
-        path: identity.cert.clone(),
-        what,
-    };
+    let wrong = |what: String| pem::content(&identity.cert, what);
     let name = pem::server_name(address).map_err(|error| wrong(error.to_string()))?;
     pem::vouched(&Identity::read(identity)?, authorities(ca)?, &name).map_err(|error| {
         wrong(format!(

@@ -18,54 +18,22 @@ use crate::env::{clock, fs};
 
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum SecureError {
-    /// The file is missing or unreadable.
-    #[error("{path}: {why}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The underlying error.
-        why: String,
-    },
-    /// The file's contents are invalid.
-    #[error("{path}: {what}")]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong, and what was expected.
-        what: String,
-    },
-    /// A line of it is wrong.
-    #[error("{path}:{line}: {what}")]
-    Line {
-        /// The file.
-        path: PathBuf,
-        /// The line number, counted from 1.
-        line: usize,
-        /// What is wrong, and what was expected.
-        what: String,
-    },
-}
+#[error("{0}")]
+pub struct SecureError(pub(super) String);
 
 /// Reads a whole file.
 ///
 /// # Errors
 /// If the file is missing or unreadable.
 pub fn read(path: &Path) -> Result<Vec<u8>, SecureError> {
-    let unreadable = |why: String| SecureError::Unreadable {
-        path: path.to_owned(),
-        why,
-    };
     fs::read_if_there(path)
-        .map_err(|error| unreadable(error.to_string()))?
-        .ok_or_else(|| unreadable("no such file".to_owned()))
+        .map_err(|error| content(path, error))?
+        .ok_or_else(|| content(path, "no such file"))
 }
 
-fn content(path: &Path, what: impl Into<String>) -> SecureError {
-    SecureError::Content {
-        path: path.to_owned(),
-        what: what.into(),
-    }
+/// The error for what is wrong with a file.
+pub(super) fn content(path: &Path, what: impl std::fmt::Display) -> SecureError {
+    SecureError(format!("{}: {what}", path.display()))
 }
 
 /// The paths of a certificate chain and its private key.
@@ -168,7 +136,7 @@ pub fn accepting(
         Some((path, roots)) => builder.with_client_cert_verifier(
             WebPkiClientVerifier::builder_with_provider(roots, provider())
                 .build()
-                .map_err(|error| content(path, error.to_string()))?,
+                .map_err(|error| content(path, error))?,
         ),
     };
     builder

@@ -64,17 +64,14 @@ impl Tokens {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            known.push(parse(line).map_err(|what| SecureError::Line {
-                path: path.to_owned(),
-                line: number + 1,
-                what: what.to_owned(),
-            })?);
+            let wrong = |what| SecureError(format!("{}:{}: {what}", path.display(), number + 1));
+            known.push(parse(line).map_err(wrong)?);
         }
         match known.is_empty() {
-            true => Err(SecureError::Content {
-                path: path.to_owned(),
-                what: "the file has no tokens: create one with `kvnode token admin`".to_owned(),
-            }),
+            true => Err(pem::content(
+                path,
+                "the file has no tokens: create one with `kvnode token admin`",
+            )),
             false => Ok(Tokens { known }),
         }
     }

@@ -178,7 +178,7 @@ pub(crate) fn fresh_id() -> GroupId {
 /// Checks that all members support sharding. Every one must respond, because a member that is down may run a version
 /// without it.
 pub(super) async fn check_members(node: &Node, members: &Members) -> Result<(), RouteError> {
-    let checks = members.iter().map(|(id, peer)| node.groups().check(id, peer));
+    let checks = members.iter().map(|(id, peer)| node.groups.check(id, peer));
     try_join_all(checks).await.map(drop).map_err(RouteError::refused)
 }
 

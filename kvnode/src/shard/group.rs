@@ -31,7 +31,7 @@ pub(super) async fn call<S: Service>(
         admit(node, request, deadline).await?;
         serve(service, request, deadline).await
     } else {
-        node.groups().call(group, request, deadline).await
+        node.groups.call(group, request, deadline).await
     }
 }
 
@@ -117,7 +117,7 @@ pub(super) async fn serve<S: Service>(
         }
         GroupRequest::Scan(scan, freshness) => {
             let page = Box::new(read::scan(service, scan, *freshness, deadline).await?);
-            let machine = service.node().machine();
+            let machine = &service.node().machine;
             GroupReply::Page(page, machine.look_at_feed(|feed, _| feed.watchable_from()))
         }
         GroupRequest::Changes { keys, after, wait } => match changes(service, keys, *after, *wait).await {
@@ -146,7 +146,7 @@ pub(super) async fn own_status<S: Service>(
     service.barrier(deadline).await?;
     let node = service.node();
     let (members, leader) = (node.members(), node.leader());
-    Ok(node.machine().look(|state| GroupStatus {
+    Ok(node.machine.look(|state| GroupStatus {
         shard: state.shard().map(|shard| (**shard).clone()),
         members,
         leader,
@@ -164,7 +164,7 @@ async fn changes<S: Service>(
 ) -> Result<GroupChanges, WatchError> {
     let node = service.node();
     let mut watch = Watch::start(service.clone(), keys.clone(), Some(after)).await?;
-    let latest = node.machine().look_at_feed(|feed, _| feed.latest());
+    let latest = node.machine.look_at_feed(|feed, _| feed.latest());
     let mut batch = watch.advance()?;
     while batch.is_empty() && watch.after() < latest {
         batch = watch.advance()?;

@@ -101,13 +101,13 @@ impl<S: Service> Handover<'_, S> {
                 // Release the throttled writes: the slots are frozen, so these writes go to the destination now.
                 throttling = None;
             } else if round > 1 && throttling.is_none() {
-                throttling = Some(node.throttle().start(slots));
+                throttling = Some(node.throttle.start(slots));
             }
             for (number, items) in (1..).zip(chunks) {
                 let bytes = items.iter().map(|item| ITEM_BYTES.max(item.weight())).sum();
                 let last = (frozen && number == count).then(|| now.revision());
                 self.send(items, frozen, last).await?;
-                *node.groups().move_failure.lock() = None;
+                *node.groups.move_failure.lock() = None;
                 if let Some(throttling) = &throttling {
                     throttling.copied(bytes);
                 }
@@ -157,7 +157,7 @@ impl<S: Service> Handover<'_, S> {
     /// The current state, or an error if this attempt must stop.
     fn state(&self) -> Result<State, RouteError> {
         let node = self.service.node();
-        let state = node.machine().look(State::clone);
+        let state = node.machine.look(State::clone);
         let goes_on = |shard: &Arc<Shard>| {
             shard.table.moving == Some(self.moving) && !is_cancelled(shard, &self.moving)
         };

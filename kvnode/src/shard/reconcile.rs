@@ -54,11 +54,11 @@ async fn snapshot_once(node: &Node) {
         .snapshot
         .is_none_or(|snapshot| snapshot.index < since)
     {
-        let _ = node.raft().trigger().snapshot().await;
+        let _ = node.raft.trigger().snapshot().await;
         clock::sleep(TICK).await;
     }
     // Purging the first entry is enough. The others are kept for followers that lag.
-    let _ = node.raft().trigger().purge_log(0).await;
+    let _ = node.raft.trigger().purge_log(0).await;
 }
 
 /// Waits until this node leads, may serve, and `work` finds something to do.
@@ -98,7 +98,7 @@ async fn move_slots<S: Service>(service: &Arc<S>) {
                 clock::sleep(TICK).await;
             }
             Err(error) => {
-                *service.node().groups().move_failure.lock() = Some((moving.id, error.to_string()));
+                *service.node().groups.move_failure.lock() = Some((moving.id, error.to_string()));
                 if logged.replace(moving.id) != Some(moving.id) {
                     warn!(%slots, to, %error, "cannot move slots; retrying");
                 }

@@ -173,7 +173,7 @@ async fn newest_table<S: Service>(
 /// Checks that every member can apply the commands of a recovery, and returns whether one is fenced.
 async fn check_version(node: &Node, group: &Group, table: &Table) -> Result<bool, RouteError> {
     let outcomes = node
-        .groups()
+        .groups
         .survey(group, table.version(), clock::now() + SILENCE)
         .await;
     let mut is_fenced = false;

@@ -72,7 +72,7 @@ pub(crate) async fn get<S: Service>(
 }
 
 fn elsewhere(node: &Node, key: &str) -> Option<GroupId> {
-    node.machine().look(|state| state.elsewhere(key))
+    node.machine.look(|state| state.elsewhere(key))
 }
 
 /// Sends the request to the group `next`, and follows redirects until a group serves the key.

@@ -32,7 +32,7 @@ pub(crate) async fn serve<S: Service>(
         while let Some((number, call)) = frame::read::<(u64, Call)>(&mut reader).await? {
             let (service, responses) = (service.clone(), responses.clone());
             // Count the call as in flight until its response is written, so that a stopping node waits for it.
-            let working = service.node().work().begin();
+            let working = service.node().work.begin();
             tokio::spawn(async move {
                 let response = respond(&service, call).await;
                 let _ = responses.send((number, response, working)).await;
@@ -80,7 +80,7 @@ async fn execute<S: Service>(
     deadline: Instant,
 ) -> Result<GroupReply, RouteError> {
     let node = service.node();
-    if node.work().is_ending() {
+    if node.work.is_ending() {
         return Err(RouteError::Unreachable(format!("{} is stopping", node.id())));
     }
     // `ANY_GROUP` skips these checks. It is used to add or replace a group, whose nodes have no group id yet and may be

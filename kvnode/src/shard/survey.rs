@@ -81,7 +81,7 @@ async fn compare(node: &Arc<Node>, shard: &Shard) -> Result<Table, RouteError> {
 /// Asks the members of `group` for their reports. Reports from nodes with another group id are dropped.
 pub(super) async fn reports(node: &Node, group: &Group, table: &Table, limit: Duration) -> Vec<Report> {
     let outcomes = node
-        .groups()
+        .groups
         .survey(group, table.version(), clock::now() + limit)
         .await;
     let reports = outcomes.into_iter().flatten();
@@ -129,7 +129,7 @@ async fn check_for_twin(node: &Arc<Node>, shard: &Shard, table: &Table) -> Resul
     }
     node.barrier(clock::now() + CALL).await?;
     let status = node
-        .groups()
+        .groups
         .call(listed, &GroupRequest::Status, clock::now() + CALL);
     if status.await.is_ok() && reports.iter().all(is_twin) {
         let addresses: Vec<_> = listed.members.values().map(|peer| peer.raft.as_str()).collect();
@@ -188,7 +188,7 @@ pub(super) fn report(node: &Node, known: TableVersion) -> Report {
         fenced: node.fenced(),
         incarnations: node.incarnations(),
         move_failure: node
-            .groups()
+            .groups
             .move_failure
             .lock()
             .clone()

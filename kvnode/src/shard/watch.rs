@@ -75,7 +75,7 @@ impl<S: Service> Watch<S> {
         }
         tokio::select! {
             biased;
-            () = node.work().ending() => Err(WatchError::Stopping),
+            () = node.work.ending() => Err(WatchError::Stopping),
             update = Box::pin(self.next_merged()) => update,
         }
     }

@@ -331,7 +331,6 @@ impl State {
 
 /// One group's place in a sharded cluster, at some point of its log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Layout {
     /// The group's name; empty if it has been removed.
     pub group: String,

@@ -56,7 +56,7 @@ pub(crate) async fn greet(stream: &mut Stream, hello: &Hello) -> Option<Welcome>
 }
 
 pub(crate) async fn plain(to: SocketAddr) -> Stream {
-    Stream::Plain(net::connect(&to.to_string()).await.expect("it listens"))
+    Box::new(net::connect(&to.to_string()).await.expect("it listens"))
 }
 
 /// A connection under TLS with this certificate, if the node accepts it so far.
@@ -75,7 +75,7 @@ async fn encrypted(to: SocketAddr, ca: &Path, own: Option<&Files>) -> io::Result
     let stream = connector
         .connect(pem::server_name("127.0.0.1:1")?, stream)
         .await?;
-    Ok(Stream::Opened(Box::new(stream)))
+    Ok(Box::new(stream))
 }
 
 /// Whether the node hangs up before it says anything more.

@@ -52,8 +52,6 @@ pub enum Scheme {
 pub enum Key {
     /// Esc.
     Escape,
-    /// Left arrow.
-    Left,
     /// Right arrow.
     Right,
 }
@@ -63,7 +61,6 @@ impl Key {
     fn code(self) -> char {
         match self {
             Self::Escape => '\u{e00c}',
-            Self::Left => '\u{e012}',
             Self::Right => '\u{e014}',
         }
     }

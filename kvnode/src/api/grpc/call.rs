@@ -48,7 +48,7 @@ impl<S: Service> Call<'_, S> {
     /// timeout error reaches the client in time.
     pub(super) fn deadline(&self) -> Result<(Duration, Instant), Failure> {
         let Some(timeout) = self.timeout()? else {
-            let limit = self.service.node().config().deadline;
+            let limit = self.service.node().config.deadline;
             return Ok((limit, clock::now() + limit));
         };
         let limit = (timeout / 10 * 9).min(Duration::from_millis(MAX_DEADLINE_MS));

@@ -33,7 +33,7 @@ pub(crate) async fn serve<S: Service>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) {
     let node = router.node().clone();
-    let config = node.config();
+    let config = &node.config;
     let activity = Activity::new(config.patience);
     let handler = service_fn(|request| {
         let (router, activity) = (router.clone(), activity.clone());
@@ -69,10 +69,10 @@ pub(crate) async fn serve<S: Service>(
 }
 
 async fn should_close(node: &Node, activity: &Activity) {
-    let config = node.config();
+    let config = &node.config;
     let interval = config.patience.min(config.idle) / 4;
     while !activity.is_overdue() && !activity.is_idle_for(config.idle) {
-        if clock::timeout(interval, node.work().ending()).await.is_ok() {
+        if clock::timeout(interval, node.work.ending()).await.is_ok() {
             return;
         }
     }
@@ -86,7 +86,7 @@ async fn drained(node: &Node, activity: &Activity) {
         if activity.is_overdue() {
             return debug!("a gRPC client read a response too slowly");
         }
-        let has_waited = node.work().is_ending() || begun.elapsed() >= node.config().patience;
+        let has_waited = node.work.is_ending() || begun.elapsed() >= node.config.patience;
         if has_waited && activity.is_idle_for(LINGER) {
             return;
         }

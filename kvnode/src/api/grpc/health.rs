@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 async fn status<S: Service>(service: &Arc<S>, name: &str) -> ServingStatus {
     match name {
         "liveness" => ServingStatus::Serving,
-        "" | "kvnode.v1.KV" if !service.node().work().is_ending() && readiness(service).await.is_ok() => {
+        "" | "kvnode.v1.KV" if !service.node().work.is_ending() && readiness(service).await.is_ok() => {
             ServingStatus::Serving
         }
         "" | "kvnode.v1.KV" => ServingStatus::NotServing,
@@ -52,7 +52,7 @@ pub(super) fn watch<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
     Ok(Answer::stream(stream::unfold(
         start,
         move |(service, name, sent)| async move {
-            let work = service.node().work();
+            let work = &service.node().work;
             loop {
                 let is_last = work.is_ending();
                 let current = status(&service, &name).await;

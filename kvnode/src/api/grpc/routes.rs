@@ -70,7 +70,7 @@ pub(crate) struct Router<S> {
 
 impl<S: Service> Router<S> {
     pub(crate) fn new(service: Arc<S>) -> Router<S> {
-        let limit = service.node().config().max_connections;
+        let limit = service.node().config.max_connections;
         Router {
             service,
             calls: Arc::new(Semaphore::new(limit)),
@@ -123,7 +123,7 @@ impl<S: Service> Router<S> {
             let message = format!("no such method: {}", request.uri().path());
             return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, "no_route", message));
         }
-        role::admit(node.keyring(), &Method::POST, route, request.headers())?;
+        role::admit(&node.keyring, &Method::POST, route, request.headers())?;
         let calls = match rpc {
             Rpc::HealthCheck => &self.health_checks,
             Rpc::HealthWatch | Rpc::Reflection => &self.open_streams,
@@ -186,7 +186,7 @@ async fn dispatch<S: Service>(rpc: Rpc, call: &Call<'_, S>) -> Result<Answer, Fa
 
 /// Reads the body of a call that needs no token, and so gets no share of the memory for bodies.
 async fn read_short_body(node: &Node, body: Incoming) -> Result<Bytes, Failure> {
-    let limit = node.config().patience;
+    let limit = node.config.patience;
     match clock::timeout(limit, Limited::new(body, SHORT_BYTES).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) => Err(Failure::bad_request(format!("cannot read the request: {error}"))),

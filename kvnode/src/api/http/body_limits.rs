@@ -20,7 +20,7 @@ pub(crate) const SHORT_BYTES: usize = 4 << 10;
 
 /// A request body, which counts against the budget until it is dropped.
 #[derive(Debug)]
-pub struct Held<'a> {
+pub(crate) struct Held<'a> {
     intake: &'a Intake,
     counted: usize,
     /// The bytes received.
@@ -59,7 +59,12 @@ impl Intake {
     ///
     /// # Errors
     /// 413 if the body is too large, 503 if all bodies together exceed the budget, 400 if it is truncated.
-    pub async fn whole(&self, method: &Method, path: &str, mut body: Incoming) -> Result<Held<'_>, Failure> {
+    pub(crate) async fn whole(
+        &self,
+        method: &Method,
+        path: &str,
+        mut body: Incoming,
+    ) -> Result<Held<'_>, Failure> {
         let mut held = Held {
             intake: self,
             counted: 0,

@@ -30,7 +30,7 @@ const POLL: Duration = Duration::from_millis(10);
 pub(crate) fn status(node: &Arc<Node>) -> Reply {
     let metrics = node.metrics();
     let (applied, digest, keys) = node
-        .machine()
+        .machine
         .look(|state| (state.applied(), state.digest(), state.len()));
     let role = match metrics.state {
         ServerState::Leader => "leader",
@@ -44,7 +44,7 @@ pub(crate) fn status(node: &Arc<Node>) -> Reply {
         StatusCode::OK,
         &json!({
             "node": node.id().as_str(),
-            "cluster": node.config().cluster_id,
+            "cluster": node.config.cluster_id,
             "leader": metrics.current_leader.as_ref().map(NodeId::as_str),
             "role": role,
             "term": metrics.current_term,
@@ -56,8 +56,8 @@ pub(crate) fn status(node: &Arc<Node>) -> Reply {
             "keys": keys,
             "nodes": nodes(node),
             "version": crate::VERSION,
-            "backup": node.config().backup.as_ref().map(|schedule| node.backups().status(schedule)),
-            "bugs": node.config().bugs,
+            "backup": node.config.backup.as_ref().map(|schedule| node.backups.status(schedule)),
+            "bugs": node.config.bugs,
         }),
     )
 }
@@ -141,11 +141,11 @@ pub(crate) async fn transfer<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Fail
 pub(crate) async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::POST], "POST")?;
     let node = ask.service.node();
-    let wanted = node.machine().look(crate::state::State::applied);
+    let wanted = node.machine.look(crate::state::State::applied);
     let failed = |message: String| Failure::unavailable("no_snapshot", message);
     let deadline = clock::now() + LIMIT;
     let trigger = async || {
-        let asked = node.raft().trigger().snapshot().await;
+        let asked = node.raft.trigger().snapshot().await;
         asked.map_err(|error| failed(error.to_string()))
     };
     trigger().await?;
@@ -178,7 +178,7 @@ pub(crate) async fn backup<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failur
     let mut reply = at(Response::new(Body::Pieces(pieces)), head.term, head.index);
     let headers = reply.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    if let Ok(cluster) = HeaderValue::from_str(&ask.service.node().config().cluster_id) {
+    if let Ok(cluster) = HeaderValue::from_str(&ask.service.node().config.cluster_id) {
         headers.insert("x-ordeal-cluster", cluster);
     }
     if let Some(layout) = head

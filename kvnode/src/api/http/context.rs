@@ -70,7 +70,7 @@ impl<S: Service> Ask<'_, S> {
     /// 400 if `deadline_ms` is invalid.
     pub(crate) fn deadline(&self, fields: &mut Fields) -> Result<(Duration, Instant), Failure> {
         let limit = match fields.number("deadline_ms")? {
-            None => self.service.node().config().deadline,
+            None => self.service.node().config.deadline,
             Some(0) => return Err(Failure::bad_request("'deadline_ms' must be at least 1")),
             Some(ms) => Duration::from_millis(ms.min(MAX_DEADLINE_MS)),
         };
@@ -98,7 +98,7 @@ impl<S: Service> Ask<'_, S> {
             "not_leader",
             format!("{leader} is the leader: send the request there"),
         );
-        let scheme = if node.keyring().http().is_some() {
+        let scheme = if node.keyring.http().is_some() {
             "https"
         } else {
             "http"
@@ -109,7 +109,7 @@ impl<S: Service> Ask<'_, S> {
             .headers
             .get(hyper::header::HOST)
             .and_then(|host| host.to_str().ok());
-        let mut forwarded = node.config().forwarded_ports.split(',');
+        let mut forwarded = node.config.forwarded_ports.split(',');
         let outside = forwarded.find_map(|pair| pair.strip_prefix(&http)?.strip_prefix('='));
         let http = outside
             .filter(|_| host != node.http_of(node.id()).as_deref())

@@ -84,7 +84,7 @@ pub(crate) async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Re
         return Ok(located(answer(&applied), &applied));
     }
     // The write has been applied, so wait for a permit regardless of the deadline.
-    let turn = ask.service.node().long_answers().acquire().await;
+    let turn = ask.service.node().long_answers.acquire().await;
     let written = aside(move || located(answer(&applied), &applied)).await;
     drop(turn);
     Ok(written.expect("answers encode"))
@@ -256,7 +256,7 @@ async fn in_turn(
     if length < LONG_BYTES {
         return Ok(write());
     }
-    let turn = clock::until(deadline, node.long_answers().acquire());
+    let turn = clock::until(deadline, node.long_answers.acquire());
     let _turn = turn
         .await
         .map_err(|_| Failure::deadline(timeout, Fate::NotApplied))?;

@@ -53,8 +53,8 @@ pub(crate) async fn refuse(mut stream: net::TcpStream) {
 pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRead + AsyncWrite + Unpin) {
     let node = service.node().clone();
     let timeouts = Patience {
-        idle: node.config().idle,
-        busy: node.config().patience,
+        idle: node.config.idle,
+        busy: node.config.patience,
     };
     let stage = Stage::default();
     let handler = service_fn({
@@ -71,7 +71,7 @@ pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRe
                 if bytes > SHORT_BYTES {
                     let node = service.node();
                     match Intake::answer(node, bytes) {
-                        Some(untaken) => stage.answers(untaken, bytes, node.config().patience),
+                        Some(untaken) => stage.answers(untaken, bytes, node.config.patience),
                         // The result of a write is sent even if the memory budget is exhausted.
                         None if changes => {}
                         None => reply = busy().into(),
@@ -93,7 +93,7 @@ pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRe
     tokio::pin!(served);
     let ended = tokio::select! {
         ended = &mut served => ended,
-        () = node.work().ending() => {
+        () = node.work.ending() => {
             // A request in progress is completed; an idle connection closes at once.
             served.as_mut().graceful_shutdown();
             served.await
@@ -116,7 +116,7 @@ async fn handle<S: Service>(service: &Arc<S>, request: Request<Incoming>) -> Rep
     let (method, path) = (&parts.method, parts.uri.path());
     let exchange = Exchange::begin(node, &parts.headers);
     let answer = async {
-        role::admit(node.keyring(), method, path, &parts.headers)?;
+        role::admit(&node.keyring, method, path, &parts.headers)?;
         let body = read_body(node, method, path, body).await?;
         Ok::<Reply, Failure>(routes::answer(service, &parts, &body.bytes).await)
     };
@@ -140,8 +140,8 @@ pub(crate) async fn read_body<'a>(
     path: &str,
     body: Incoming,
 ) -> Result<Held<'a>, Failure> {
-    let limit = node.config().patience;
-    clock::timeout(limit, node.intake().whole(method, path, body))
+    let limit = node.config.patience;
+    clock::timeout(limit, node.intake.whole(method, path, body))
         .await
         .map_err(|_| Failure::deadline(limit, Fate::NotApplied))?
 }
@@ -158,7 +158,7 @@ impl Exchange {
         let given = request.get(REQUEST_ID).map(HeaderValue::as_bytes);
         Exchange {
             begun: clock::now(),
-            tag: node.requests().tags().of(given),
+            tag: node.requests.tags().of(given),
         }
     }
 
@@ -172,13 +172,13 @@ impl Exchange {
         response: &mut HeaderMap,
     ) {
         let (tag, status, took) = (self.tag, status.as_u16(), self.begun.elapsed());
-        node.requests().count(path, status, took);
+        node.requests.count(path, status, took);
         // Keys are user data and must not be logged.
         let path = match path {
             path if path.starts_with("/kvraft/") => "/kvraft/",
             path => path,
         };
-        if status >= 500 && node.requests().may_tell() {
+        if status >= 500 && node.requests.may_tell() {
             warn!(request_id = %tag, %method, path, status, ?took, "request failed");
         } else {
             debug!(request_id = %tag, %method, path, status, ?took, "request completed");

@@ -84,7 +84,7 @@ async fn stream<S: Service>(node: Arc<Node>, mut watch: Watch<S>, events: mpsc::
             Ok(Update::Progress) => format!(": at {}\n\n", watch.after()),
             Ok(Update::Changes(batch)) if batch.bytes < LONG_BYTES => encode(&batch),
             Ok(Update::Changes(batch)) => {
-                let _turn = node.long_answers().acquire().await.expect("it is never closed");
+                let _turn = node.long_answers.acquire().await.expect("it is never closed");
                 aside(move || encode(&batch)).await.expect("events encode")
             }
             Err(WatchError::Stopping) => return,

@@ -128,9 +128,9 @@ impl Cluster {
             tokio::spawn(peer::serve(Arc::new(held), listener));
             nodes.push(node);
         }
-        let all = nodes[0].config().cluster.members().clone();
+        let all = nodes[0].config.cluster.members().clone();
         let first = all.clone().into_iter().take(members).collect::<BTreeMap<_, _>>();
-        nodes[0].raft().initialize(first).await.expect("a cluster");
+        nodes[0].raft.initialize(first).await.expect("a cluster");
         Cluster {
             nodes,
             members: all,
@@ -335,7 +335,7 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
     assert_eq!(adding.await.unwrap(), Ok(()));
     assert!(voters(&leader).contains(&name(2)));
     let learner = &cluster.nodes[1];
-    assert!(learner.machine().look(|state| state.get("k").is_some()));
+    assert!(learner.machine.look(|state| state.get("k").is_some()));
     set().await;
 }
 
@@ -361,7 +361,7 @@ async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
         rest.iter().all(|node| joint(node)).then_some(())
     })
     .await;
-    first.raft().shutdown().await.expect("it ends");
+    first.raft.shutdown().await.expect("it ends");
     let lost = asked.await.expect("an answer");
     assert!(matches!(lost, Err(AdminError::Unknown(_))), "{lost:?}");
 
