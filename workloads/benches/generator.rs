@@ -89,6 +89,7 @@ fn measure(workload: &Workload, records: bool, judges: bool) -> f64 {
             now: Nanos(number),
             worker: process as usize,
             node: 0,
+            wanted: None,
         };
         let Next::Invoke { invocation, .. } = load.next(context) else {
             panic!("the load is endless")

@@ -10,6 +10,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::linux::netfilter::everywhere;
+
 use crate::fault::MembershipChange;
 use crate::fault::node::NodeId;
 use crate::os::https::{ClientConfig, Identity, https_config};
@@ -56,9 +58,14 @@ impl Requests {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaderQuery {
-    /// The request; by default `GET {url}/status`.
-    #[serde(flatten)]
-    pub request: Request,
+    /// The HTTP method. Default: `GET`.
+    #[serde(default = "get")]
+    pub method: String,
+    /// The URL template, for example `{url}/status`.
+    pub url: String,
+    /// The request body, sent as `application/json`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
     /// JSON pointer (RFC 6901) to the leader in the response, for example `/leader`.
     pub pointer: String,
     /// If set, the responding node is the leader when the value at `pointer` equals this. Otherwise the value
@@ -88,9 +95,14 @@ pub struct Standing {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MembersQuery {
-    /// The request.
-    #[serde(flatten)]
-    pub request: Request,
+    /// The HTTP method. Default: `GET`.
+    #[serde(default = "get")]
+    pub method: String,
+    /// The URL template, for example `{url}/cluster/members`.
+    pub url: String,
+    /// The request body, sent as `application/json`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
     /// JSON pointer to the list of members, for example `/members`.
     pub pointer: String,
     /// JSON pointer to the name within each list element. If unset, each element is a name.
@@ -100,6 +112,7 @@ pub struct MembersQuery {
 
 /// One HTTP request with placeholders.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Request {
     /// The HTTP method. Default: `GET`.
     #[serde(default = "get")]
@@ -245,21 +258,14 @@ impl AdminClient {
         let Some(query) = self.requests.leader.as_ref() else {
             return Vec::new();
         };
-        std::thread::scope(|scope| {
-            let asked: Vec<_> = self
-                .endpoints
-                .keys()
-                .map(|node| scope.spawn(move || self.view(query, node, timeout)))
-                .collect();
-            asked
-                .into_iter()
-                .filter_map(|thread| thread.join().ok().flatten())
-                .collect()
-        })
+        let views = everywhere(self.endpoints.keys(), |node| self.view(query, node, timeout));
+        views.into_iter().flatten().collect()
     }
 
     fn view(&self, query: &LeaderQuery, node: &NodeId, timeout: Duration) -> Option<View> {
-        let answer = self.send(&query.request, node, node, timeout).ok()?;
+        let answer = self
+            .send((&query.method, &query.url, &query.body), node, node, timeout)
+            .ok()?;
         let json: Value = serde_json::from_str(&answer).ok()?;
         let term = query.term_pointer.as_ref().and_then(|pointer| {
             let term = json.pointer(pointer)?;
@@ -326,7 +332,7 @@ impl AdminClient {
             .as_ref()
             .ok_or("the system file has no [requests.members]")?;
         self.ask_in_turn(None, timeout, |asked| {
-            query.names(&self.send(&query.request, asked, asked, timeout)?)
+            query.names(&self.send((&query.method, &query.url, &query.body), asked, asked, timeout)?)
         })
     }
 
@@ -377,7 +383,12 @@ impl AdminClient {
             .request(change)
             .ok_or_else(|| format!("the system file has no request for the membership change {change:?}"))?;
         self.ask_in_turn(Some(node), timeout, |asked| {
-            let answer = self.send(request, asked, node, timeout)?;
+            let answer = self.send(
+                (&request.method, &request.url, &request.body),
+                asked,
+                node,
+                timeout,
+            )?;
             Ok(format!("{asked} accepted the request: {}", answer.trim()))
         })
     }
@@ -403,7 +414,7 @@ impl AdminClient {
 
     fn send(
         &self,
-        request: &Request,
+        (method, url, body): (&str, &str, &Option<String>),
         asked: &NodeId,
         about: &NodeId,
         timeout: Duration,
@@ -416,9 +427,8 @@ impl AdminClient {
                 .replace("{node}", about.as_str())
                 .replace("{address}", address)
         };
-        let method =
-            reqwest::Method::from_bytes(request.method.as_bytes()).map_err(|error| error.to_string())?;
-        let (mut http, mut url) = (self.http.clone(), fill(&request.url));
+        let method = reqwest::Method::from_bytes(method.as_bytes()).map_err(|error| error.to_string())?;
+        let (mut http, mut url) = (self.http.clone(), fill(url));
         if let Some(authority) = url
             .strip_prefix("https://")
             .and_then(|rest| rest.split('/').next())
@@ -430,7 +440,7 @@ impl AdminClient {
             http = named.build().map_err(|error| error.to_string())?;
         }
         let mut call = http.request(method, url).timeout(timeout);
-        if let Some(body) = &request.body {
+        if let Some(body) = body {
             call = call.header("content-type", "application/json").body(fill(body));
         }
         let answer = call.send().map_err(|error| error.to_string())?;
@@ -533,11 +543,9 @@ mod tests {
     #[test]
     fn members_are_read_as_names_or_as_tables() {
         let query = |name: Option<&str>| MembersQuery {
-            request: Request {
-                method: get(),
-                url: "{url}/members".to_owned(),
-                body: None,
-            },
+            method: get(),
+            url: "{url}/members".to_owned(),
+            body: None,
             pointer: "/members".to_owned(),
             name: name.map(str::to_owned),
         };
@@ -555,6 +563,6 @@ mod tests {
         let query: LeaderQuery =
             serde_json::from_str(r#"{"url":"{url}/status","pointer":"/leader","term_pointer":"/term"}"#)
                 .expect("a query");
-        assert_eq!((query.request.method.as_str(), query.equals), ("GET", None));
+        assert_eq!((query.method.as_str(), query.equals), ("GET", None));
     }
 }

@@ -31,16 +31,9 @@ trait Host {
 }
 
 /// The local machine.
+#[derive(Default)]
 struct ThisMachine {
     means: Means,
-}
-
-impl ThisMachine {
-    fn new() -> ThisMachine {
-        ThisMachine {
-            means: Means::default(),
-        }
-    }
 }
 
 impl Host for ThisMachine {
@@ -93,7 +86,7 @@ const CAP_SYS_ADMIN: u32 = 21;
 
 /// Whether this process may create namespaces and devices without entering a user namespace.
 pub fn can_administer() -> bool {
-    administers(&ThisMachine::new())
+    administers(&ThisMachine::default())
 }
 
 fn administers(here: &impl Host) -> bool {
@@ -109,7 +102,7 @@ fn administers(here: &impl Host) -> bool {
 
 /// A setting of this machine that is known to keep unprivileged users from creating namespaces.
 pub fn known_restriction() -> Option<Unsupported> {
-    restriction(&ThisMachine::new())
+    restriction(&ThisMachine::default())
 }
 
 fn restriction(here: &impl Host) -> Option<Unsupported> {
@@ -136,7 +129,7 @@ fn restriction(here: &impl Host) -> Option<Unsupported> {
 
 /// Explains why creating namespaces failed with `errno`.
 pub fn why_no_namespaces(errno: Errno) -> Unsupported {
-    no_namespaces(&ThisMachine::new(), errno)
+    no_namespaces(&ThisMachine::default(), errno)
 }
 
 fn no_namespaces(here: &impl Host, errno: Errno) -> Unsupported {
@@ -227,7 +220,7 @@ fn why_no_driver(module: &str, device: &str, path: &Path, error: &std::io::Error
 /// # Errors
 /// If it lacks the privileges, or iptables is not installed.
 pub fn can_cut_containers() -> Result<(), Unsupported> {
-    cuts_containers(&ThisMachine::new())
+    cuts_containers(&ThisMachine::default())
 }
 
 fn cuts_containers(here: &impl Host) -> Result<(), Unsupported> {
@@ -247,7 +240,7 @@ fn cuts_containers(here: &impl Host) -> Result<(), Unsupported> {
 }
 
 pub(crate) fn has_iptables() -> bool {
-    finds_iptables(&ThisMachine::new())
+    finds_iptables(&ThisMachine::default())
 }
 
 fn finds_iptables(here: &impl Host) -> bool {
@@ -269,7 +262,7 @@ pub struct Finding {
 
 /// Examines this machine. It changes nothing.
 pub fn examine() -> Vec<Finding> {
-    examined(&ThisMachine::new())
+    examined(&ThisMachine::default())
 }
 
 fn examined(here: &impl Host) -> Vec<Finding> {
@@ -348,7 +341,7 @@ fn makes_namespaces(here: &impl Host) -> Result<(), Unsupported> {
 /// # Errors
 /// If it is not installed.
 pub fn find_faketime() -> Result<PathBuf, Unsupported> {
-    faketime(&ThisMachine::new())
+    faketime(&ThisMachine::default())
 }
 
 fn faketime(here: &impl Host) -> Result<PathBuf, Unsupported> {

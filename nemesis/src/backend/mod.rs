@@ -103,8 +103,7 @@ pub trait Backend: Send {
 
     /// The index of the node's version, and the number of its versions. `None` if the backend does not implement
     /// [`Backend::terminate`].
-    fn version(&self, node: &NodeId) -> Option<(usize, usize)> {
-        let _ = node;
+    fn version(&self, _node: &NodeId) -> Option<(usize, usize)> {
         None
     }
 
@@ -112,8 +111,7 @@ pub trait Backend: Send {
     ///
     /// # Errors
     /// If it could not be stopped.
-    fn terminate(&mut self, node: &NodeId, version: Option<usize>) -> Result<String, BackendError> {
-        let _ = version;
+    fn terminate(&mut self, node: &NodeId, _version: Option<usize>) -> Result<String, BackendError> {
         Err(BackendError::unsupported(self.name(), Ability::Kill, node))
     }
 
@@ -121,8 +119,7 @@ pub trait Backend: Send {
     ///
     /// # Errors
     /// If the backend has no simulated disk.
-    fn power_off(&mut self, node: &NodeId, torn: bool) -> Result<Probe, BackendError> {
-        let _ = torn;
+    fn power_off(&mut self, node: &NodeId, _torn: bool) -> Result<Probe, BackendError> {
         Err(BackendError::unsupported(
             self.name(),
             Ability::PowerFailure,
@@ -131,14 +128,12 @@ pub trait Backend: Send {
     }
 
     /// The files that the node's last [power failure](Backend::power_off) changed; `None` if the backend cannot list them.
-    fn lost_files(&self, node: &NodeId) -> Option<Vec<LostFile>> {
-        let _ = node;
+    fn lost_files(&self, _node: &NodeId) -> Option<Vec<LostFile>> {
         None
     }
 
     /// One sentence for each kind of call that the node's simulated disk has seen and does not model.
-    fn unmodelled_calls(&self, node: &NodeId) -> Vec<String> {
-        let _ = node;
+    fn unmodelled_calls(&self, _node: &NodeId) -> Vec<String> {
         Vec::new()
     }
 
@@ -146,8 +141,7 @@ pub trait Backend: Send {
     ///
     /// # Errors
     /// If the backend has no simulated disk.
-    fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
-        let _ = faults;
+    fn set_disk(&mut self, node: &NodeId, _faults: &[DiskFault]) -> Result<Probe, BackendError> {
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
@@ -162,8 +156,11 @@ pub trait Backend: Send {
 
     /// Lets `latch` catch a file call, a connection or a thread of `node`. Release the latch before dropping the
     /// returned guard: the drop wakes the disk or the switch, so that it notices the release.
-    fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<latch::Latch>) -> Result<DiskTrap, BackendError> {
-        let _ = latch;
+    fn watch_for_hold(
+        &mut self,
+        node: &NodeId,
+        _latch: &Arc<latch::Latch>,
+    ) -> Result<DiskTrap, BackendError> {
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
@@ -177,8 +174,7 @@ pub trait Backend: Send {
     ///
     /// # Errors
     /// If the backend cannot control the node's clock.
-    fn set_clock(&mut self, node: &NodeId, clock: Option<ClockFault>) -> Result<Probe, BackendError> {
-        let _ = clock;
+    fn set_clock(&mut self, node: &NodeId, _clock: Option<ClockFault>) -> Result<Probe, BackendError> {
         Err(BackendError::unsupported(self.name(), Ability::Clock, node))
     }
 
@@ -186,8 +182,7 @@ pub trait Backend: Send {
     ///
     /// # Errors
     /// If the backend cannot reach them, or there is nothing to damage.
-    fn damage(&mut self, node: &NodeId, damage: Damage, seed: u64) -> Result<Probe, BackendError> {
-        let _ = (damage, seed);
+    fn damage(&mut self, node: &NodeId, _damage: Damage, _seed: u64) -> Result<Probe, BackendError> {
         Err(BackendError::unsupported(self.name(), Ability::Damage, node))
     }
 
@@ -203,11 +198,10 @@ pub trait Backend: Send {
     fn damage_files(
         &mut self,
         node: &NodeId,
-        damage: Damage,
-        files: &FilePattern,
-        seed: u64,
+        _damage: Damage,
+        _files: &FilePattern,
+        _seed: u64,
     ) -> Result<Probe, BackendError> {
-        let _ = (damage, files, seed);
         Err(BackendError::unsupported(self.name(), Ability::Damage, node))
     }
 

@@ -6,10 +6,10 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::backend::kubernetes::{PodFlags, Role};
 use crate::backend::lab::Net;
-use crate::fault::FilePattern;
 use crate::fault::link::{Bandwidth, Distribution, Probability};
 use crate::fault::record::FaultId;
 use crate::fault::target::Target;
+use crate::fault::{FilePattern, MembershipChange};
 use units::Span;
 
 /// Inject faults into a running cluster, verify that they took effect, and undo them.
@@ -45,6 +45,15 @@ pub(super) struct Lasting {
     /// Undo the fault automatically after this time (30, 500ms, 1m30s), even after this command exits
     #[arg(long = "for", value_name = "TIME")]
     pub(super) lasting: Option<Span>,
+}
+
+/// The arguments of a fault that needs only its nodes.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Aimed {
+    /// Node names (n1,n3), or one, minority, majority, all, leader, followers
+    pub(super) target: Target,
+    #[command(flatten)]
+    pub(super) lasting: Lasting,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -137,12 +146,7 @@ pub(super) enum Verb {
     },
     /// Kill nodes with SIGKILL; they stay down until healed, restarted or --for expires
     #[command(after_help = "Example: nemesis kill n3 --for 10s")]
-    Kill {
-        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
-        target: Target,
-        #[command(flatten)]
-        lasting: Lasting,
-    },
+    Kill(Aimed),
     /// Kill the leader, then the first node that becomes a candidate to replace it
     #[command(after_help = "Example: nemesis kill-election --for 10s")]
     KillElection {
@@ -157,46 +161,21 @@ pub(super) enum Verb {
     },
     /// Stop nodes gracefully, with SIGTERM
     #[command(after_help = "Example: nemesis stop leader --for 5s")]
-    Stop {
-        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
-        target: Target,
-        #[command(flatten)]
-        lasting: Lasting,
-    },
+    Stop(Aimed),
     /// Stop nodes gracefully; they start again with their next version
     #[command(after_help = "Example: nemesis upgrade one --for 1s")]
-    Upgrade {
-        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
-        target: Target,
-        #[command(flatten)]
-        lasting: Lasting,
-    },
+    Upgrade(Aimed),
     /// Stop nodes gracefully; they start again with their previous version
     #[command(after_help = "Example: nemesis downgrade one --for 1s")]
-    Downgrade {
-        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
-        target: Target,
-        #[command(flatten)]
-        lasting: Lasting,
-    },
+    Downgrade(Aimed),
     /// Kill nodes and delete their data permanently, without removing them from the cluster
     #[command(
         after_help = "Outside the lab, it lists the data first, and needs --yes or a confirmation on the terminal. External and shared volumes are kept.\n\nExample: nemesis wipe n1 --for 1s"
     )]
-    Wipe {
-        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
-        target: Target,
-        #[command(flatten)]
-        lasting: Lasting,
-    },
+    Wipe(Aimed),
     /// Pause nodes with SIGSTOP; they keep their memory and sockets but stop responding
     #[command(after_help = "Example: nemesis pause leader --for 5s")]
-    Pause {
-        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
-        target: Target,
-        #[command(flatten)]
-        lasting: Lasting,
-    },
+    Pause(Aimed),
     /// Resume paused nodes with SIGCONT, including nodes that another tool paused
     #[command(after_help = "Example: nemesis resume all")]
     Resume {
@@ -292,7 +271,7 @@ pub(super) enum Verb {
     )]
     Member {
         /// The change to make
-        change: MemberChange,
+        change: MembershipChange,
         /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
         #[command(flatten)]
@@ -428,18 +407,6 @@ pub(super) enum ClockVerb {
         #[command(flatten)]
         lasting: Lasting,
     },
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum MemberChange {
-    /// Add the node to the cluster
-    Add,
-    /// Remove the node from the cluster
-    Remove,
-    /// Transfer leadership to the node
-    Transfer,
-    /// Remove the node, wipe its data, and add it back as a new member
-    Replace,
 }
 
 /// Arguments of `nemesis plan`.

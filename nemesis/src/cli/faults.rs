@@ -1,10 +1,10 @@
 //! Converts subcommands to faults.
 
-use super::args::{ClockVerb, DamageVerb, DiskVerb, Lasting, MemberChange, Verb, Way};
+use super::args::{Aimed, ClockVerb, DamageVerb, DiskVerb, Lasting, Verb, Way};
 use crate::backend::kubernetes::DELETE_POD;
 use crate::fault::grudge::{Direction, Shape, ShapeError};
 use crate::fault::link::{Delay, Link};
-use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, HoldPoint, Meanwhile, MembershipChange};
+use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, HoldPoint, Meanwhile};
 use units::Span;
 
 impl Verb {
@@ -70,17 +70,17 @@ impl Verb {
                 }
                 (FaultKind::Links { from, to, link, both }, lasting)
             }
-            Verb::Kill { target, lasting } => (FaultKind::Kill { target }, lasting),
-            Verb::Stop { target, lasting } => (FaultKind::Stop { target }, lasting),
-            Verb::Upgrade { target, lasting } => (FaultKind::Upgrade { target }, lasting),
-            Verb::Downgrade { target, lasting } => (FaultKind::Downgrade { target }, lasting),
-            Verb::Wipe { target, lasting } => (FaultKind::Wipe { target }, lasting),
+            Verb::Kill(Aimed { target, lasting }) => (FaultKind::Kill { target }, lasting),
+            Verb::Stop(Aimed { target, lasting }) => (FaultKind::Stop { target }, lasting),
+            Verb::Upgrade(Aimed { target, lasting }) => (FaultKind::Upgrade { target }, lasting),
+            Verb::Downgrade(Aimed { target, lasting }) => (FaultKind::Downgrade { target }, lasting),
+            Verb::Wipe(Aimed { target, lasting }) => (FaultKind::Wipe { target }, lasting),
             Verb::KillElection { lasting } => (FaultKind::KillElection, lasting),
             Verb::DeletePod { target } => {
                 let name = DELETE_POD.to_owned();
                 (FaultKind::Action { name, target }, Lasting::default())
             }
-            Verb::Pause { target, lasting } => (FaultKind::Pause { target }, lasting),
+            Verb::Pause(Aimed { target, lasting }) => (FaultKind::Pause { target }, lasting),
             Verb::Restart { target, rolling } => (FaultKind::Restart { target, rolling }, Lasting::default()),
             Verb::CrashLoop {
                 target,
@@ -138,15 +138,7 @@ impl Verb {
                 change,
                 target,
                 lasting,
-            } => {
-                let change = match change {
-                    MemberChange::Add => MembershipChange::Add,
-                    MemberChange::Remove => MembershipChange::Remove,
-                    MemberChange::Transfer => MembershipChange::Transfer,
-                    MemberChange::Replace => MembershipChange::Replace,
-                };
-                (FaultKind::Membership { target, change }, lasting)
-            }
+            } => (FaultKind::Membership { target, change }, lasting),
             _ => return Err("this command is not a fault".to_owned()),
         };
         Ok((fault, lasting))

@@ -15,10 +15,11 @@ use crate::injector::journal::JournalError;
 use crate::injector::{Nemesis, NemesisError};
 
 /// The location of a cluster that outlives its nemesis.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
 pub enum Site {
     /// A Docker Compose project.
+    #[display("compose project {project}")]
     Project {
         /// The project's name.
         project: String,
@@ -26,6 +27,7 @@ pub enum Site {
         described: Option<PathBuf>,
     },
     /// Remote hosts, reached by ssh.
+    #[display("the machines of {}", described.display())]
     Machines {
         /// The path of the `cluster.json` that lists them.
         described: PathBuf,
@@ -120,15 +122,6 @@ impl Site {
         match self {
             Site::Project { described, .. } => described.as_deref(),
             Site::Machines { described } => Some(described),
-        }
-    }
-}
-
-impl std::fmt::Display for Site {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Site::Project { project, .. } => write!(f, "compose project {project}"),
-            Site::Machines { described } => write!(f, "the machines of {}", described.display()),
         }
     }
 }

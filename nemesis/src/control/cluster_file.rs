@@ -73,22 +73,9 @@ pub enum ClusterFileError {
         "no running cluster: looked for {CURRENT} in {0} and its parents, or under ${STORE} if that is set; start one with `workloads up`, or pass --cluster PATH"
     )]
     None(PathBuf),
-    /// It could not be read or written.
-    #[error("cluster file {path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The underlying error.
-        source: io::Error,
-    },
-    /// It is malformed or has an unsupported version.
-    #[error("cluster file {path}: {message}")]
-    Malformed {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        message: String,
-    },
+    /// It cannot be read or written, is malformed, or has an unsupported version.
+    #[error("cluster file {}: {}", .0.display(), .1)]
+    Unusable(PathBuf, String),
 }
 
 impl ClusterFile {
@@ -116,10 +103,7 @@ impl ClusterFile {
             file.sync_data()?;
             std::fs::rename(&aside, &path)
         };
-        write().map_err(|source| ClusterFileError::Io {
-            path: path.clone(),
-            source,
-        })?;
+        write().map_err(|error| ClusterFileError::Unusable(path.clone(), error.to_string()))?;
         Ok(path)
     }
 
@@ -133,18 +117,11 @@ impl ClusterFile {
         } else {
             path.to_owned()
         };
-        let text = std::fs::read(&path).map_err(|source| ClusterFileError::Io {
-            path: path.clone(),
-            source,
-        })?;
-        let malformed = |message: String| ClusterFileError::Malformed {
-            path: path.clone(),
-            message,
-        };
-        let file: ClusterFile =
-            serde_json::from_slice(&text).map_err(|error| malformed(error.to_string()))?;
+        let unusable = |message: String| ClusterFileError::Unusable(path.clone(), message);
+        let text = std::fs::read(&path).map_err(|error| unusable(error.to_string()))?;
+        let file: ClusterFile = serde_json::from_slice(&text).map_err(|error| unusable(error.to_string()))?;
         if file.ordeal != 1 {
-            return Err(malformed(format!(
+            return Err(unusable(format!(
                 "format version {} is not supported by this nemesis; upgrade it",
                 file.ordeal
             )));

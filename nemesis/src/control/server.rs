@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ pub struct Server {
     path: PathBuf,
     folder: PathBuf,
     stop: Arc<AtomicBool>,
-    callers: Arc<AtomicUsize>,
+    /// The thread of each connected client holds a clone.
+    callers: Arc<()>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -55,8 +56,8 @@ impl Server {
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
-        let callers = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&callers);
+        let callers = Arc::new(());
+        let counted = Arc::downgrade(&callers);
         let thread = std::thread::Builder::new()
             .name("nemesis-control".into())
             .spawn(move || accept(&listener, &nemesis, &stopped, &counted))?;
@@ -72,7 +73,7 @@ impl Server {
 
     /// True while a client is connected.
     pub fn is_busy(&self) -> bool {
-        self.callers.load(Ordering::Acquire) > 0
+        Arc::strong_count(&self.callers) > 1
     }
 
     /// The socket's path.
@@ -93,40 +94,19 @@ impl Drop for Server {
     }
 }
 
-/// Counts a connected client until dropped, even during a panic.
-struct Calling<'c>(&'c AtomicUsize);
-
-impl Calling<'_> {
-    fn begin(callers: &AtomicUsize) -> Calling<'_> {
-        callers.fetch_add(1, Ordering::AcqRel);
-        Calling(callers)
-    }
-}
-
-impl Drop for Calling<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
-    }
-}
-
-fn accept(
-    listener: &UnixListener,
-    nemesis: &Arc<Mutex<Nemesis>>,
-    stop: &AtomicBool,
-    callers: &Arc<AtomicUsize>,
-) {
+fn accept(listener: &UnixListener, nemesis: &Arc<Mutex<Nemesis>>, stop: &AtomicBool, callers: &Weak<()>) {
     for caller in listener.incoming() {
         if stop.load(Ordering::Acquire) {
             return;
         }
         let nemesis = Arc::clone(nemesis);
-        let callers = Arc::clone(callers);
+        let calling = callers.upgrade();
         let served = caller.and_then(|caller| {
             std::thread::Builder::new()
                 .name("nemesis-caller".into())
                 .spawn(move || {
-                    let _calling = Calling::begin(&callers);
                     serve(&caller, &nemesis);
+                    drop(calling);
                 })
         });
         if let Err(error) = served {

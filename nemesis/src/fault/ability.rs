@@ -1,11 +1,12 @@
 //! The kinds of fault that a backend may or may not support.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// A kind of fault that a backend may support, named as in plans, options and the output of `doctor`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
+#[display(rename_all = "kebab-case")]
 #[serde(rename_all = "kebab-case")]
 pub enum Ability {
     /// Cutting links.
@@ -47,22 +48,4 @@ impl Ability {
         Ability::Clock,
         Ability::Membership,
     ];
-}
-
-impl fmt::Display for Ability {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Ability::Partition => "partition",
-            Ability::Links => "links",
-            Ability::Loss => "loss",
-            Ability::Bandwidth => "bandwidth",
-            Ability::Kill => "kill",
-            Ability::Pause => "pause",
-            Ability::PowerFailure => "power-failure",
-            Ability::Disk => "disk",
-            Ability::Damage => "damage",
-            Ability::Clock => "clock",
-            Ability::Membership => "membership",
-        })
-    }
 }

@@ -7,7 +7,7 @@ use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::grudge::{Grudge, ShapeError, grudge};
-use crate::fault::link::{Link, LinkMatrix};
+use crate::fault::link::{Link, LinkChange, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState, join};
 use crate::fault::target::Target;
 use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, MembershipChange};
@@ -45,17 +45,6 @@ pub struct Effect {
     /// Membership changes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<NodeId, MembershipChange>,
-}
-
-/// One link, and what happens to it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct LinkChange {
-    /// The sender.
-    pub from: NodeId,
-    /// The receiver.
-    pub to: NodeId,
-    /// What happens to the packets.
-    pub link: Link,
 }
 
 /// A repeating on/off cycle that starts with the on phase.
@@ -128,102 +117,63 @@ impl Effect {
             return Err(ShapeError::Nothing(why));
         }
         let mut effect = Effect::default();
-        let mut processes = |target: &Target, change: ProcessChange, rng: &mut _| {
-            let hit = target.resolve(nodes, leader, rng)?;
-            effect.processes = hit.iter().map(|node| (node.clone(), change)).collect();
-            Ok(join(&hit))
+        let target = match fault {
+            // The second target, the candidate, is known only after the leader is dead.
+            FaultKind::KillElection => Some(&Target::Leader),
+            other => other.target(),
         };
-        let sentence = match fault {
-            FaultKind::Partition { shape, direction } => {
+        let hit = target.map_or(Ok(Vec::new()), |target| target.resolve(nodes, leader, rng))?;
+        let mut sentence = join(&hit);
+        match fault {
+            FaultKind::Partition { shape, direction } | FaultKind::Flap { shape, direction, .. } => {
                 let grudge = grudge(shape, *direction, nodes, leader, rng)?;
                 effect.links = cut_links(&grudge);
-                grudge.sentence
-            }
-            FaultKind::Flap {
-                shape,
-                direction,
-                down,
-                up,
-            } => {
-                let grudge = grudge(shape, *direction, nodes, leader, rng)?;
-                effect.links = cut_links(&grudge);
-                effect.rhythm = Some(Rhythm { on: *down, off: *up });
-                grudge.sentence
+                sentence = grudge.sentence;
+                if let FaultKind::Flap { down, up, .. } = fault {
+                    effect.rhythm = Some(Rhythm { on: *down, off: *up });
+                }
             }
             FaultKind::Links { from, to, link, both } => {
                 let from = from.resolve(nodes, leader, rng)?;
                 let to = to.resolve(nodes, leader, rng)?;
                 effect.links = worsened_links(&from, &to, link, *both);
-                format!(
-                    "{} {} {}",
-                    join(&from),
-                    if *both { "<->" } else { "->" },
-                    join(&to)
-                )
+                let arrow = if *both { "<->" } else { "->" };
+                sentence = format!("{} {arrow} {}", join(&from), join(&to));
             }
-            FaultKind::Kill { target }
-            | FaultKind::Stop { target }
-            | FaultKind::Upgrade { target }
-            | FaultKind::Downgrade { target }
-            | FaultKind::Wipe { target } => processes(target, ProcessChange::Kill, rng)?,
-            // Only the leader is resolved here. The second target, the candidate, is known only after
-            // the leader is dead.
-            FaultKind::KillElection => processes(&Target::Leader, ProcessChange::Kill, rng)?,
-            FaultKind::Pause { target } => processes(target, ProcessChange::Pause, rng)?,
-            FaultKind::CrashLoop { target, up, down } => {
+            FaultKind::Kill { .. }
+            | FaultKind::KillElection
+            | FaultKind::Stop { .. }
+            | FaultKind::Upgrade { .. }
+            | FaultKind::Downgrade { .. }
+            | FaultKind::Wipe { .. } => effect.processes = each(&hit, ProcessChange::Kill),
+            FaultKind::Pause { .. } => effect.processes = each(&hit, ProcessChange::Pause),
+            FaultKind::CrashLoop { up, down, .. } => {
                 let rhythm = Rhythm { on: *down, off: *up };
-                processes(target, ProcessChange::CrashLoop { rhythm }, rng)?
+                effect.processes = each(&hit, ProcessChange::CrashLoop { rhythm });
             }
-            FaultKind::PowerFailure { target, torn } => {
-                processes(target, ProcessChange::PowerFailure { torn: *torn }, rng)?
+            FaultKind::PowerFailure { torn, .. } => {
+                effect.processes = each(&hit, ProcessChange::PowerFailure { torn: *torn });
             }
-            FaultKind::Restart { target, rolling } => {
-                let hit = target.resolve(nodes, leader, rng)?;
+            FaultKind::Restart { rolling, .. } => {
                 let gap = rolling.map_or(Duration::ZERO, |gap| gap.0);
-                effect.processes = (0..)
-                    .zip(&hit)
-                    .map(|(k, node)| (node.clone(), ProcessChange::Restart { after: Span(gap * k) }))
-                    .collect();
-                join(&hit)
+                let restarts = (0..).map(|k| ProcessChange::Restart { after: Span(gap * k) });
+                effect.processes = hit.into_iter().zip(restarts).collect();
             }
-            FaultKind::Disk { target, disk } => {
-                let hit = target.resolve(nodes, leader, rng)?;
-                effect.disks = hit.iter().map(|node| (node.clone(), *disk)).collect();
-                join(&hit)
-            }
-            FaultKind::HoldFsync { target } => {
-                let hit = target.resolve(nodes, leader, rng)?;
-                effect.disks = hit.iter().map(|node| (node.clone(), HELD_FSYNC)).collect();
-                join(&hit)
-            }
-            FaultKind::Action { target, .. }
-            | FaultKind::Clients { target, .. }
-            | FaultKind::Hold { target, .. } => join(&target.resolve(nodes, leader, rng)?),
-            FaultKind::Damage { target, damage, .. } => {
-                let hit = target.resolve(nodes, leader, rng)?;
-                effect.processes = hit
-                    .iter()
-                    .map(|node| (node.clone(), ProcessChange::Kill))
-                    .collect();
-                effect.damaged = hit.iter().map(|node| (node.clone(), *damage)).collect();
-                join(&hit)
+            FaultKind::Disk { disk, .. } => effect.disks = each(&hit, *disk),
+            FaultKind::HoldFsync { .. } => effect.disks = each(&hit, HELD_FSYNC),
+            FaultKind::Action { .. } | FaultKind::Clients { .. } | FaultKind::Hold { .. } => {}
+            FaultKind::Damage { damage, .. } => {
+                effect.processes = each(&hit, ProcessChange::Kill);
+                effect.damaged = each(&hit, *damage);
             }
             FaultKind::Storm { .. } | FaultKind::Script(_) => {
                 return Err(ShapeError::Nothing(
                     "only the steps of a storm or a script have effects",
                 ));
             }
-            FaultKind::Clock { target, clock } => {
-                let hit = target.resolve(nodes, leader, rng)?;
-                effect.clocks = hit.iter().map(|node| (node.clone(), *clock)).collect();
-                join(&hit)
-            }
-            FaultKind::Membership { target, change } => {
-                let hit = target.resolve(nodes, leader, rng)?;
-                effect.members = hit.iter().map(|node| (node.clone(), *change)).collect();
-                join(&hit)
-            }
-        };
+            FaultKind::Clock { clock, .. } => effect.clocks = each(&hit, *clock),
+            FaultKind::Membership { change, .. } => effect.members = each(&hit, *change),
+        }
         Ok((effect, sentence))
     }
 
@@ -272,6 +222,11 @@ impl Effect {
             ProcessChange::Restart { .. } => None,
         }
     }
+}
+
+/// The same change for each of the nodes.
+fn each<T: Copy>(nodes: &[NodeId], change: T) -> BTreeMap<NodeId, T> {
+    nodes.iter().map(|node| (node.clone(), change)).collect()
 }
 
 fn cut_links(grudge: &Grudge) -> Vec<LinkChange> {

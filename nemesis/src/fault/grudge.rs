@@ -4,20 +4,20 @@
 //! the caller's random number generator, so the same seed gives the same partition.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::str::FromStr;
 
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use serde::{Deserialize, Serialize};
 
-use crate::fault::node::{NodeId, join};
+use crate::fault::node::{NodeId, join, listed};
 
 /// How the cluster is divided.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "kebab-case")]
 pub enum Shape {
     /// Isolates the given node, or a random one.
+    #[display("one{}", _0.as_ref().map_or(String::new(), |node| format!(" {node}")))]
     One(Option<NodeId>),
     /// Separates a random minority from the rest.
     Minority,
@@ -35,6 +35,7 @@ pub enum Shape {
     /// Cuts each pair of nodes with probability 1/2, and at least one pair.
     Random,
     /// Separates these groups from each other. Nodes in no group keep all their links.
+    #[display("{}", Vec::from_iter(_0.iter().map(|group| listed(group))).join("/"))]
     Groups(Vec<Vec<NodeId>>),
 }
 
@@ -299,40 +300,7 @@ impl FromStr for Shape {
     }
 }
 
-impl fmt::Display for Shape {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Shape::One(None) => f.write_str("one"),
-            Shape::One(Some(node)) => write!(f, "one {node}"),
-            Shape::Minority => f.write_str("minority"),
-            Shape::Halves => f.write_str("halves"),
-            Shape::Majority => f.write_str("majority"),
-            Shape::MajoritiesRing => f.write_str("majorities-ring"),
-            Shape::Bridge => f.write_str("bridge"),
-            Shape::Leader => f.write_str("leader"),
-            Shape::Random => f.write_str("random"),
-            Shape::Groups(groups) => {
-                let group =
-                    |nodes: &Vec<NodeId>| nodes.iter().map(NodeId::as_str).collect::<Vec<_>>().join(",");
-                f.write_str(&groups.iter().map(group).collect::<Vec<_>>().join("/"))
-            }
-        }
-    }
-}
-
-impl TryFrom<String> for Shape {
-    type Error = ShapeError;
-
-    fn try_from(text: String) -> Result<Shape, ShapeError> {
-        text.parse()
-    }
-}
-
-impl From<Shape> for String {
-    fn from(shape: Shape) -> String {
-        shape.to_string()
-    }
-}
+serde_as_text!(Shape);
 
 #[cfg(test)]
 mod tests {

@@ -71,8 +71,7 @@ impl std::fmt::Display for CallStep<'_> {
 }
 
 /// Where a hold stops a node. A plan has it as text, such as `before rename snap/*.db` or `connection to n2`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum HoldPoint {
     /// Nothing is held, but the run still causes the hold's [`During`] and [`Meanwhile`] events. This is the control
     /// experiment that shows whether a failure depends on the hold itself.
@@ -200,19 +199,7 @@ impl FromStr for HoldPoint {
     }
 }
 
-impl TryFrom<String> for HoldPoint {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-impl From<HoldPoint> for String {
-    fn from(point: HoldPoint) -> Self {
-        point.to_string()
-    }
-}
+serde_as_text!(HoldPoint);
 
 #[cfg(test)]
 mod tests {

@@ -12,7 +12,7 @@ use units::Span;
 
 /// A probability from 0 to 1, written `5%` or `0.05`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd, Serialize, Deserialize)]
-#[serde(try_from = "f64", into = "f64")]
+#[serde(try_from = "f64")]
 pub struct Probability(f64);
 
 impl Probability {
@@ -47,12 +47,6 @@ impl TryFrom<f64> for Probability {
 
     fn try_from(value: f64) -> Result<Probability, BadProbability> {
         Probability::new(value).ok_or_else(|| BadProbability(value.to_string()))
-    }
-}
-
-impl From<Probability> for f64 {
-    fn from(probability: Probability) -> f64 {
-        probability.0
     }
 }
 
@@ -119,7 +113,7 @@ impl Delay {
 #[serde(default)]
 pub struct Link {
     /// Nothing gets through.
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cut: bool,
     /// Extra latency for each packet.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -140,10 +134,6 @@ pub struct Link {
     /// Bandwidth limit in bits per second. Packets that overflow a short queue are dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<u64>,
-}
-
-fn is_false(value: &bool) -> bool {
-    !value
 }
 
 fn is_never(value: &Probability) -> bool {
@@ -178,9 +168,8 @@ impl Link {
             bandwidth,
             ..
         } = self;
-        let never = |share: &Probability| *share == Probability::NEVER;
-        let only_stops = delay.is_none() && [duplicate, reorder, corrupt].into_iter().all(never);
-        match (only_stops, never(loss), bandwidth) {
+        let only_stops = delay.is_none() && [duplicate, reorder, corrupt].into_iter().all(is_never);
+        match (only_stops, is_never(loss), bandwidth) {
             (true, true, None) => Ability::Partition,
             (true, false, None) => Ability::Loss,
             (true, true, Some(_)) => Ability::Bandwidth,
@@ -386,25 +375,28 @@ impl LinkMatrix {
     }
 }
 
-/// The serialized form of one link and its endpoints.
-#[derive(Serialize, Deserialize)]
-struct Entry {
-    from: NodeId,
-    to: NodeId,
-    link: Link,
+/// A change to one link.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LinkChange {
+    /// The sender.
+    pub from: NodeId,
+    /// The receiver.
+    pub to: NodeId,
+    /// What is done to its packets.
+    pub link: Link,
 }
 
 #[derive(Serialize, Deserialize)]
 struct MatrixForm {
     nodes: Vec<NodeId>,
-    worsened: Vec<Entry>,
+    worsened: Vec<LinkChange>,
 }
 
 impl Serialize for LinkMatrix {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let worsened = self
             .worsened()
-            .map(|(from, to, link)| Entry {
+            .map(|(from, to, link)| LinkChange {
                 from: from.clone(),
                 to: to.clone(),
                 link: *link,

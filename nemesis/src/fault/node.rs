@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// Only letters, digits, `-`, `_` and `.` are allowed, so that a name can appear unquoted in a partition
 /// (`n1,n2/n3`), a file name or a command line.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct NodeId(String);
 
 impl NodeId {
@@ -48,25 +47,7 @@ impl FromStr for NodeId {
     }
 }
 
-impl TryFrom<String> for NodeId {
-    type Error = BadNodeName;
-
-    fn try_from(name: String) -> Result<NodeId, BadNodeName> {
-        name.parse()
-    }
-}
-
-impl From<NodeId> for String {
-    fn from(node: NodeId) -> String {
-        node.0
-    }
-}
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
+serde_as_text!(NodeId);
 
 /// One node of a running cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,16 +109,10 @@ impl fmt::Display for NodeState {
             NodeState::Running => f.write_str("running"),
             NodeState::Paused => f.write_str("paused"),
             NodeState::Dead { asked: true, .. } => f.write_str("dead"),
-            NodeState::Dead {
-                asked: false,
-                status: Some(status),
-            } => {
-                write!(f, "dead (exited unexpectedly: {status})")
+            NodeState::Dead { status, .. } => {
+                let how = status.map_or_else(String::new, |status| format!(": {status}"));
+                write!(f, "dead (exited unexpectedly{how})")
             }
-            NodeState::Dead {
-                asked: false,
-                status: None,
-            } => f.write_str("dead (exited unexpectedly)"),
         }
     }
 }
@@ -152,6 +127,17 @@ pub enum EndStatus {
     Signaled(i32),
     /// The tracer killed it, because it had stopped at a breakpoint that the tracer could not remove.
     Breakpoint,
+}
+
+impl EndStatus {
+    /// The status behind a container's exit code, which is 128 more than the number of a fatal signal.
+    pub(crate) fn of_container(code: i32) -> EndStatus {
+        match code {
+            // The highest signal is 64, so anything above 192 is the program's own exit code.
+            129..=192 => EndStatus::Signaled(code - 128),
+            _ => EndStatus::Exited(code),
+        }
+    }
 }
 
 impl fmt::Display for EndStatus {
@@ -176,6 +162,11 @@ pub(crate) fn join<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
         .join(", ")
 }
 
+/// The names as a command line lists them: `n1,n2`.
+pub(super) fn listed(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(",")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -186,7 +177,7 @@ mod tests {
             assert!(bad.parse::<NodeId>().is_err(), "{bad:?}");
         }
         for good in ["n1", "node-1", "db_2.local"] {
-            assert_eq!(good.parse::<NodeId>().map(String::from).as_deref(), Ok(good));
+            assert_eq!(good.parse::<NodeId>().unwrap().as_str(), good);
         }
     }
 

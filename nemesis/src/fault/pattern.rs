@@ -1,15 +1,12 @@
 //! Glob patterns that select the files to damage.
 
-use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
 use glob::{MatchOptions, Pattern};
-use serde::{Deserialize, Serialize};
 
 /// A glob for files below a node's data directory, such as `*.wal` or `snap/**/*.db`. It matches at any depth.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub struct FilePattern(Pattern);
 
 impl FilePattern {
@@ -39,25 +36,7 @@ impl FromStr for FilePattern {
     }
 }
 
-impl TryFrom<String> for FilePattern {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<FilePattern, String> {
-        text.parse()
-    }
-}
-
-impl From<FilePattern> for String {
-    fn from(pattern: FilePattern) -> String {
-        pattern.to_string()
-    }
-}
-
-impl fmt::Display for FilePattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0.as_str())
-    }
-}
+serde_as_text!(FilePattern);
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,6 @@
 //! Records of applied and undone faults, for histories and the terminal.
 
-use std::fmt;
-
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::FaultSpec;
@@ -11,15 +10,10 @@ use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 
 /// Number of a fault within its journal, counted from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
 #[serde(transparent)]
+#[display("#{_0}")]
 pub struct FaultId(pub u64);
-
-impl fmt::Display for FaultId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{}", self.0)
-    }
-}
 
 /// An event in the cluster: a fault applied or undone, a node exit, or a failure of the nemesis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,7 +57,8 @@ impl Record {
 }
 
 /// A fault that was applied, with the result of verifying it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Display)]
+#[display("{id} {fault}: {description}{}", self.doubt())]
 pub struct Applied {
     /// The ID to undo it with.
     pub id: FaultId,
@@ -88,7 +83,8 @@ pub struct Applied {
 }
 
 /// A fault that was undone, with the result of verifying that.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Display)]
+#[display("{id} {fault}: {description} undone{}", if self.healed { "" } else { " (NOT healed)" })]
 pub struct Undone {
     /// The fault's ID.
     pub id: FaultId,
@@ -154,19 +150,5 @@ impl Applied {
             (false, false) => " (had NO effect)",
             (false, true) => " (had NO effect: its targets were already dead, paused or cut off)",
         }
-    }
-}
-
-impl fmt::Display for Applied {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}: {}", self.id, self.fault, self.description)?;
-        f.write_str(self.doubt())
-    }
-}
-
-impl fmt::Display for Undone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}: {} undone", self.id, self.fault, self.description)?;
-        f.write_str(if self.healed { "" } else { " (NOT healed)" })
     }
 }

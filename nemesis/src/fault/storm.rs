@@ -1,11 +1,10 @@
 //! The parts that a storm is made of.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// Something that a [storm](super::FaultKind::Storm) does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display(rename_all = "kebab-case")]
 #[serde(rename_all = "kebab-case")]
 pub enum StormPart {
     /// Each round cuts the leader off from a new bare majority.
@@ -34,10 +33,4 @@ pub enum StormPart {
     Handover,
     /// Some rounds remove a member and add it again, just before the next partition.
     MemberChange,
-}
-
-impl fmt::Display for StormPart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
 }

@@ -1,20 +1,19 @@
 //! Selects the nodes that a fault targets.
 
-use std::fmt;
 use std::str::FromStr;
 
 use rand::RngExt;
 use rand::seq::SliceRandom;
-use serde::{Deserialize, Serialize};
 
 use crate::fault::grudge::{ShapeError, check_groups};
 use crate::fault::node::NodeId;
 
 /// Selects the nodes that a fault targets. It is resolved to names when the fault is injected.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "kebab-case")]
 pub enum Target {
     /// These nodes.
+    #[display("{}", super::node::listed(_0))]
     Named(Vec<NodeId>),
     /// One random node.
     One,
@@ -103,35 +102,7 @@ impl FromStr for Target {
     }
 }
 
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Target::Named(nodes) => {
-                f.write_str(&nodes.iter().map(NodeId::as_str).collect::<Vec<_>>().join(","))
-            }
-            Target::One => f.write_str("one"),
-            Target::Minority => f.write_str("minority"),
-            Target::Majority => f.write_str("majority"),
-            Target::All => f.write_str("all"),
-            Target::Leader => f.write_str("leader"),
-            Target::Followers => f.write_str("followers"),
-        }
-    }
-}
-
-impl TryFrom<String> for Target {
-    type Error = BadTarget;
-
-    fn try_from(text: String) -> Result<Target, BadTarget> {
-        text.parse()
-    }
-}
-
-impl From<Target> for String {
-    fn from(target: Target) -> String {
-        target.to_string()
-    }
-}
+serde_as_text!(Target);
 
 #[cfg(test)]
 mod tests {

@@ -263,12 +263,14 @@ pub(super) struct Fields {
     outcome: Option<Outcome>,
 }
 
-impl Fields {
-    pub(super) fn into_trigger(mut self) -> Result<Trigger, String> {
-        let mut call = || (self.side.take().unwrap_or_default(), self.files.take());
-        let event = match self.event.as_str() {
+impl TryFrom<Fields> for Trigger {
+    type Error = String;
+
+    fn try_from(mut fields: Fields) -> Result<Trigger, String> {
+        let mut call = || (fields.side.take().unwrap_or_default(), fields.files.take());
+        let event = match fields.event.as_str() {
             "log" => Event::Log {
-                pattern: (self.pattern.take())
+                pattern: (fields.pattern.take())
                     .ok_or("event `log` requires `pattern`, a regular expression")?,
             },
             "leader-change" => Event::LeaderChange,
@@ -282,8 +284,8 @@ impl Fields {
                 Event::Rename { side, files }
             }
             "exchange" => Event::Exchange {
-                with: self.with.take().unwrap_or(Target::All),
-                command: self.command.take(),
+                with: fields.with.take().unwrap_or(Target::All),
+                command: fields.command.take(),
             },
             other => {
                 return Err(format!(
@@ -292,31 +294,23 @@ impl Fields {
             }
         };
         let unused = [
-            ("pattern", self.pattern.is_some()),
-            ("side", self.side.is_some()),
-            ("files", self.files.is_some()),
-            ("with", self.with.is_some()),
-            ("command", self.command.is_some()),
+            ("pattern", fields.pattern.is_some()),
+            ("side", fields.side.is_some()),
+            ("files", fields.files.is_some()),
+            ("with", fields.with.is_some()),
+            ("command", fields.command.is_some()),
         ];
         if let Some((field, _)) = unused.iter().find(|(_, is_given)| *is_given) {
-            return Err(format!("event `{}` has no `{field}`; remove it", self.event));
+            return Err(format!("event `{}` has no `{field}`; remove it", fields.event));
         }
-        Ok(Trigger {
+        let trigger = Trigger {
             event,
-            node: self.node.unwrap_or(Target::All),
-            nth: self.nth.unwrap_or(1),
-            within: self.within,
-            delay: self.delay.unwrap_or_default(),
-            outcome: self.outcome,
-        })
-    }
-}
-
-impl TryFrom<Fields> for Trigger {
-    type Error = String;
-
-    fn try_from(fields: Fields) -> Result<Trigger, String> {
-        let trigger = fields.into_trigger()?;
+            node: fields.node.unwrap_or(Target::All),
+            nth: fields.nth.unwrap_or(1),
+            within: fields.within,
+            delay: fields.delay.unwrap_or_default(),
+            outcome: fields.outcome,
+        };
         trigger.check()?;
         Ok(trigger)
     }

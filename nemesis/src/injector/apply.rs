@@ -56,15 +56,8 @@ impl Nemesis {
         }
         let begun = Instant::now();
         self.active.push(Active {
-            kind: kind.clone(),
-            entry,
-            instances,
-            withdrawn: false,
-            since: None,
             until,
-            restarts: Vec::new(),
-            later: Vec::new(),
-            hold: None,
+            ..Active::new(kind.clone(), entry, instances)
         });
         let seen = self.apply_effect(id, &kind, &effect).and_then(|mut seen| {
             let mut effect = self.effect_of(id);

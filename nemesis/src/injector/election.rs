@@ -55,14 +55,9 @@ impl Nemesis {
         // As always, write to the journal before acting.
         self.journal.amend(id, &active.entry.effect)?;
         self.enforce()?;
-        Ok(Probe::Trial {
-            node: victim,
-            seen: format!(
-                "{how} {} ms after {dead} was killed, and was killed too",
-                after.as_millis()
-            ),
-            as_wanted: true,
-        })
+        let ms = after.as_millis();
+        let seen = format!("{how} {ms} ms after {dead} was killed, and was killed too");
+        Ok(Probe::trial(&victim, seen, true))
     }
 
     fn await_candidate(&self, dead: &NodeId, old_term: u64) -> Option<(NodeId, String)> {

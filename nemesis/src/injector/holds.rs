@@ -153,15 +153,9 @@ impl ArmedHold {
             took_ms: millis(since.elapsed()),
         };
         nemesis.active.push(Active {
-            kind: fault.kind.clone(),
-            entry,
-            instances,
-            withdrawn: false,
             since: Some(since),
-            until: None,
-            restarts: Vec::new(),
-            later: Vec::new(),
             hold: Some(self),
+            ..Active::new(fault.kind.clone(), entry, instances)
         });
         nemesis.notify(&Record::Applied(applied.clone()));
         Ok(applied)

@@ -49,15 +49,9 @@ impl Nemesis {
             Instant::now() + Duration::from_millis(left)
         });
         self.active.push(Active {
-            kind,
-            entry,
-            instances,
-            withdrawn: false,
             since: Some(Instant::now()),
             until,
-            restarts: Vec::new(),
-            later: Vec::new(),
-            hold: None,
+            ..Active::new(kind, entry, instances)
         });
     }
 }

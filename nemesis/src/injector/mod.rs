@@ -198,6 +198,20 @@ struct Active {
 }
 
 impl Active {
+    /// A fault of the journal that has not taken effect yet, and has no end.
+    fn new(kind: FaultKind, entry: Entry, instances: Instances) -> Active {
+        Active {
+            kind,
+            entry,
+            instances,
+            withdrawn: false,
+            since: None,
+            until: None,
+            restarts: Vec::new(),
+            later: Vec::new(),
+            hold: None,
+        }
+    }
     fn elapsed(&self) -> Duration {
         self.since.map_or(Duration::ZERO, |since| since.elapsed())
     }

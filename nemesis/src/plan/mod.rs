@@ -99,37 +99,8 @@ impl FaultPlanOptions {
 
 /// Why a plan cannot be generated or read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PlanError {
-    /// The options allow no fault, or leave no time for one.
-    #[error("{0}")]
-    Empty(String),
-    /// A range that ends before it begins.
-    #[error("{what} ranges from {from} to {to}: write the shorter duration first")]
-    Range {
-        /// The name of the range.
-        what: &'static str,
-        /// Its beginning.
-        from: Span,
-        /// Its end.
-        to: Span,
-    },
-    /// A step of a saved plan is inconsistent.
-    #[error("step {step} of the plan: {message}")]
-    Step {
-        /// The step's number, counted from 1.
-        step: usize,
-        /// What is wrong.
-        message: String,
-    },
-    /// The input cannot be parsed as a plan.
-    #[error("plan, line {line}: {message}")]
-    Malformed {
-        /// The line number of the error.
-        line: usize,
-        /// What is wrong.
-        message: String,
-    },
-}
+#[error("{0}")]
+pub struct PlanError(String);
 
 impl FaultPlan {
     /// A plan without a fault.
@@ -187,7 +158,7 @@ impl FaultPlan {
                 "no fault fits into a run of {}: it needs {} before the first fault, {} for the fault and {} of final recovery; make the run longer",
                 options.length, options.first, options.lasting.0, options.calm
             );
-            return Err(PlanError::Empty(message));
+            return Err(PlanError(message));
         }
         steps.sort_by_key(|step| step.at);
         Ok(FaultPlan {
@@ -245,17 +216,10 @@ impl FaultPlan {
     /// If the input is malformed, or its steps are out of order or outlast the run.
     pub fn from_json(text: &str) -> Result<FaultPlan, PlanError> {
         let text = text.trim_start_matches('\u{feff}');
-        let plan: FaultPlan = serde_json::from_str(text).map_err(|error| PlanError::Malformed {
-            line: error.line(),
-            message: error.to_string(),
-        })?;
+        let plan: FaultPlan = serde_json::from_str(text)
+            .map_err(|error| PlanError(format!("plan, line {}: {error}", error.line())))?;
         for (k, step) in plan.steps.iter().enumerate() {
-            let wrong = |message: &str| {
-                Err(PlanError::Step {
-                    step: k + 1,
-                    message: message.to_owned(),
-                })
-            };
+            let wrong = |message: &str| Err(PlanError(format!("step {} of the plan: {message}", k + 1)));
             if k > 0 && step.at < plan.steps[k - 1].at {
                 return wrong("it starts earlier than the previous step");
             }
@@ -293,7 +257,7 @@ impl<T: Copy> Deck<T> {
 impl FaultPlanOptions {
     fn check(&self) -> Result<(), PlanError> {
         if self.families.is_empty() || self.families.iter().any(Vec::is_empty) || self.at_once == 0 {
-            return Err(PlanError::Empty(
+            return Err(PlanError(
                 "a plan requires at least one fault, no empty fault family, and at least one fault at a time"
                     .to_owned(),
             ));
@@ -303,7 +267,9 @@ impl FaultPlanOptions {
             ("the recovery time", self.recovery),
         ] {
             if from > to {
-                return Err(PlanError::Range { what, from, to });
+                return Err(PlanError(format!(
+                    "{what} ranges from {from} to {to}: write the shorter duration first"
+                )));
             }
         }
         // Otherwise time would never advance, and generation would not terminate.
@@ -315,7 +281,7 @@ impl FaultPlanOptions {
                     .flatten()
                     .all(|fault| fault.kind.is_momentary())
         {
-            return Err(PlanError::Empty(
+            return Err(PlanError(
                 "the fault duration or the recovery time must be above zero".to_owned(),
             ));
         }
@@ -476,23 +442,18 @@ mod tests {
 
     #[test]
     fn what_is_no_plan_is_refused_with_its_place() {
-        assert!(matches!(
-            FaultPlan::from_json("{\n\"seed\":1,\n\"x\":2}"),
-            Err(PlanError::Malformed { line: 3, .. })
-        ));
+        let refused = |plan: Result<FaultPlan, PlanError>, start: &str| {
+            let error = plan.unwrap_err().to_string();
+            assert!(error.starts_with(start), "{error}");
+        };
+        refused(FaultPlan::from_json("{\n\"seed\":1,\n\"x\":2}"), "plan, line 3:");
         let late = r#"{"seed":1,"length":"5s","steps":[
             {"at":"4s","fault":{"fault":"kill","target":"one"},"lasting":"2s","recovery":"0s"}]}"#;
-        assert!(matches!(
-            FaultPlan::from_json(late),
-            Err(PlanError::Step { step: 1, .. })
-        ));
-        assert!(matches!(
-            FaultPlan::make(0, &options(&["kill"], 0, 1)),
-            Err(PlanError::Empty(_))
-        ));
+        refused(FaultPlan::from_json(late), "step 1 of the plan:");
+        refused(FaultPlan::make(0, &options(&["kill"], 0, 1)), "no fault fits");
         let none = FaultPlanOptions::for_length(Duration::from_secs(60), Vec::new());
-        assert!(matches!(FaultPlan::make(0, &none), Err(PlanError::Empty(_))));
+        refused(FaultPlan::make(0, &none), "a plan requires");
         let hollow = FaultPlanOptions::for_length(Duration::from_secs(60), vec![Vec::new()]);
-        assert!(matches!(FaultPlan::make(0, &hollow), Err(PlanError::Empty(_))));
+        refused(FaultPlan::make(0, &hollow), "a plan requires");
     }
 }

@@ -233,7 +233,7 @@ Examples:
     JobPod {
         /// The protocol's version, and that version's arguments
         #[arg(allow_hyphen_values = true)]
-        words: Vec<OsString>,
+        words: Vec<String>,
     },
 }
 

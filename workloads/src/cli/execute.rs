@@ -1,6 +1,5 @@
 //! Runs a command, and turns its outcome into an exit code.
 
-use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
@@ -147,13 +146,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Control => control::serve().map(success).map_err(Harness),
         Command::InPod => in_pod().map(success).map_err(Input),
         Command::InGuest => crate::simulation::init::serve().map(success).map_err(Input),
-        Command::JobPod { words } => {
-            let line = ["workloads", "job-pod"]
-                .map(OsString::from)
-                .into_iter()
-                .chain(words);
-            serve_job_pod(line).expect("its own command").map_err(Harness)
-        }
+        Command::JobPod { words } => serve_job_pod(&words).map_err(Harness),
     }
 }
 

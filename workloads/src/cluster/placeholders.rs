@@ -71,7 +71,7 @@ fn with_member<'a>(system: &'a System, bound: Bindings<'a>, viewer: Viewer, plac
     let bound = bound.text("advertise", address(system, Viewer::Client, place));
     let defaults = ports.fold(bound, |bound, (name, port)| bound.named(name, port.to_string()));
     with_params(system, defaults.text("index0", place.to_string()))
-        .text("node", NodeId::numbered(place + 1))
+        .text("node", NodeId::numbered(place + 1).as_str())
         .text("address", address(system, viewer, place))
         .text("index", (place + 1).to_string())
 }

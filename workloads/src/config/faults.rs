@@ -149,7 +149,7 @@ pub(super) fn standard_set(
     let leaderless = !can_find_leader(system);
     let at_leaders =
         |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(FaultSpec::needs_leader));
-    let mut names = match workload.built_in().and_then(|it| it.faults) {
+    let mut names = match workload.built_in().and_then(crate::workload::Workload::faults) {
         Some(names) => names.to_vec(),
         None if workload == AnyWorkload::Exercise => {
             super::exercise::usual_faults(system, nodes, matches!(spec, ClusterSpec::Lab(_)))

@@ -25,7 +25,7 @@ use crate::generator::{Arrivals, KeyChoice};
 use crate::record::traffic::Keep;
 use crate::simulation::Branch;
 use crate::system::planted_bugs::Bug;
-use crate::system::{DurationRange, WEEK, is_workload_name};
+use crate::system::{DurationRange, WEEK, is_plain_name};
 use crate::workload::{AnyWorkload, Phase, Reserved, Weighed, Workload};
 
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
@@ -388,7 +388,7 @@ pub(crate) fn latest() -> PathBuf {
 
 /// A built-in workload, or one that the system file must define.
 pub(crate) fn workload(name: &str) -> Result<AnyWorkload, String> {
-    let own = || is_workload_name(name).then(|| AnyWorkload::own(name));
+    let own = || is_plain_name(name).then(|| AnyWorkload::own(name));
     (Workload::named(name).map(AnyWorkload::BuiltIn).or_else(own))
         .ok_or_else(|| "unknown workload; see `workloads list`".to_owned())
 }

@@ -29,12 +29,12 @@ impl KeyChoice {
     /// # Panics
     /// When `places` is 0.
     #[must_use]
-    pub fn among(self, places: usize) -> Places {
+    pub(crate) fn among(self, places: usize) -> Places {
         assert!(places > 0, "a choice needs places");
-        Places(match self {
-            Self::Uniform => Drawn::Evenly(places),
-            Self::Zipf(exponent) => Drawn::Unevenly(Zipf::new(places, exponent)),
-        })
+        match self {
+            Self::Uniform => Places::Evenly(places),
+            Self::Zipf(exponent) => Places::Unevenly(Zipf::new(places, exponent)),
+        }
     }
 }
 
@@ -59,20 +59,17 @@ impl FromStr for KeyChoice {
 
 /// A [`KeyChoice`] applied to a fixed number of indexes.
 #[derive(Debug, Clone)]
-pub struct Places(Drawn);
-
-#[derive(Debug, Clone)]
-enum Drawn {
+pub(crate) enum Places {
     Evenly(usize),
     Unevenly(Zipf),
 }
 
 impl Places {
     /// Draws an index, counted from 0.
-    pub fn draw(&self, rng: &mut impl Rng) -> usize {
-        match &self.0 {
-            Drawn::Evenly(places) => rng.random_range(0..*places),
-            Drawn::Unevenly(zipf) => zipf.draw(rng),
+    pub(crate) fn draw(&self, rng: &mut impl Rng) -> usize {
+        match self {
+            Self::Evenly(places) => rng.random_range(0..*places),
+            Self::Unevenly(zipf) => zipf.draw(rng),
         }
     }
 }

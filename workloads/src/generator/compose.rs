@@ -1,4 +1,4 @@
-//! Generator combinators: mixes, sequences, subsets of workers and limits.
+//! Generator combinators: mixes, sequences and limits.
 //!
 //! Each worker has at most one operation in flight, so a completion belongs to the part that last served that worker.
 
@@ -115,39 +115,6 @@ impl Generator for Then {
     }
 }
 
-/// Assigns some workers to one generator, and the rest to another.
-pub(crate) struct Reserve {
-    workers: usize,
-    some: AnyGenerator,
-    rest: AnyGenerator,
-}
-
-impl Reserve {
-    /// The first `workers` workers do `some`, all others `rest`.
-    #[must_use]
-    pub(crate) fn new(workers: usize, some: AnyGenerator, rest: AnyGenerator) -> Self {
-        Self { workers, some, rest }
-    }
-
-    fn of(&mut self, worker: usize) -> &mut AnyGenerator {
-        if worker < self.workers {
-            &mut self.some
-        } else {
-            &mut self.rest
-        }
-    }
-}
-
-impl Generator for Reserve {
-    fn next(&mut self, context: Context) -> Next {
-        self.of(context.worker).next(context)
-    }
-
-    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        self.of(context.worker).update(context, invocation, outcome);
-    }
-}
-
 /// Restricts a generator to the operations named `f`.
 pub(crate) struct Only<G> {
     inner: G,
@@ -182,11 +149,6 @@ impl<G> Shared<G> {
         Self(Arc::new(Mutex::new(inner)))
     }
 
-    /// Locks the generator for reading.
-    pub(crate) fn look(&self) -> impl std::ops::Deref<Target = G> {
-        self.0.lock()
-    }
-
     /// Locks the generator for a change.
     pub(crate) fn lock(&self) -> impl std::ops::DerefMut<Target = G> {
         self.0.lock()
@@ -202,10 +164,6 @@ impl<G: ?Sized> Clone for Shared<G> {
 impl<G: Generator + ?Sized> Generator for Shared<G> {
     fn next(&mut self, context: Context) -> Next {
         self.0.lock().next(context)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.0.lock().next_of(context, f)
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
@@ -230,24 +188,14 @@ impl<G> Limit<G> {
     }
 }
 
-impl<G: Generator> Limit<G> {
-    fn ask(&mut self, ask: impl FnOnce(&mut G) -> Next) -> Next {
+impl<G: Generator> Generator for Limit<G> {
+    fn next(&mut self, context: Context) -> Next {
         if self.left == 0 {
             return Next::Done;
         }
-        let next = ask(&mut self.inner);
+        let next = self.inner.next(context);
         self.left -= u64::from(matches!(next, Next::Invoke { .. }));
         next
-    }
-}
-
-impl<G: Generator> Generator for Limit<G> {
-    fn next(&mut self, context: Context) -> Next {
-        self.ask(|inner| inner.next(context))
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.ask(|inner| inner.next_of(context, f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -97,7 +97,7 @@ const MS: u64 = 1_000_000;
 
 #[test]
 fn generators_do_what_their_golden_files_say() {
-    let cases: [(&str, AnyGenerator, usize); 10] = [
+    let cases: [(&str, AnyGenerator, usize); 8] = [
         (
             "mix",
             Box::new(Mix::new(1, vec![(3, count("get")), (1, count("set"))])),
@@ -111,11 +111,6 @@ fn generators_do_what_their_golden_files_say() {
             ])),
             2,
         ),
-        (
-            "reserve",
-            Box::new(Reserve::new(1, count("some"), count("rest"))),
-            3,
-        ),
         ("limit", Box::new(Limit::new(count("a"), 5)), 2),
         (
             "stagger",
@@ -126,14 +121,6 @@ fn generators_do_what_their_golden_files_say() {
             "burst",
             Box::new(Paced::new(count("get"), Pace::Closed, 200.0).arriving(Arrivals::Burst(4), 3)),
             3,
-        ),
-        (
-            "only",
-            Box::new(Only::new(
-                Mix::new(1, vec![(3, count("get")), (1, count("set"))]),
-                "set",
-            )),
-            2,
         ),
         (
             "shared",

@@ -115,7 +115,7 @@ const LATE_MS: std::ops::Range<u64> = 500..4_000;
 /// so that a string shows which appends were applied, how often, and in which order.
 #[derive(Debug)]
 pub(crate) struct Mixed {
-    options: MixedOptions,
+    pub(crate) options: MixedOptions,
     rng: ChaCha12Rng,
     deck: Deck,
     window: Window<Key>,
@@ -274,17 +274,16 @@ impl Key {
     }
 }
 
-impl Mixed {
-    /// Generates the next operation, restricted to `wanted` if that is set.
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
+impl Generator for Mixed {
+    fn next(&mut self, context: Context) -> Next {
         let mut place = self.window.draw(&mut self.rng);
         let read = self.rng.random_bool(self.options.reads);
         let dice: f64 = self.rng.random();
         let stale = self.rng.random_range(0..KNOWN);
         let hopeless = self.rng.random_bool(self.options.hopeless).then_some(stale);
-        let read = is_to_be("get", wanted, read);
+        let read = is_to_be("get", context.wanted, read);
         let (options, rng, deck) = (&self.options, &mut self.rng, &mut self.deck);
-        if let (Some(f), false) = (wanted, read) {
+        if let (Some(f), false) = (context.wanted, read) {
             let kinds = options.kinds.iter().filter(|(_, weight)| *weight > 0);
             let mut kinds = kinds.map(|(kind, _)| *kind);
             let Some(kind) = kinds.find(|kind| kind.is_changed_by(f)) else {
@@ -297,7 +296,7 @@ impl Mixed {
         let (f, value) = if read {
             ("get", Value::Nil)
         } else {
-            let f = wanted.unwrap_or_else(|| key.kind.change(dice));
+            let f = context.wanted.unwrap_or_else(|| key.kind.change(dice));
             (f, key.changed_by(f, hopeless, last))
         };
         let mut invocation = Invocation::new(f, name, value);
@@ -306,16 +305,6 @@ impl Mixed {
             invocation.repeat = Some(self.repeat());
         }
         at_once(context, invocation)
-    }
-}
-
-impl Generator for Mixed {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 
     fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -20,7 +20,7 @@ mod zipf;
 
 pub use choice::KeyChoice;
 pub(crate) use choice::Places;
-pub(crate) use compose::{AnyGenerator, Limit, Mix, Only, Reserve, Shared, Then};
+pub(crate) use compose::{AnyGenerator, Limit, Mix, Only, Shared, Then};
 pub(crate) use final_reads::FinalReads;
 pub(crate) use mixed::{Kind, Mixed, MixedOptions};
 pub(crate) use pace::{Arrivals, Pace, Paced, TimeLimit};
@@ -78,6 +78,8 @@ pub struct Context {
     pub worker: usize,
     /// The index of the node that the worker sends to.
     pub node: usize,
+    /// The only operation that the worker may perform. A load that has none of them yet returns a wait.
+    pub wanted: Option<&'static str>,
 }
 
 #[cfg(test)]
@@ -85,7 +87,12 @@ impl Context {
     /// The context of this worker and node at `now_ns`.
     pub(crate) fn at(now_ns: u64, worker: usize, node: usize) -> Self {
         let now = Nanos(now_ns);
-        Self { now, worker, node }
+        Self {
+            now,
+            worker,
+            node,
+            wanted: None,
+        }
     }
 }
 
@@ -110,8 +117,6 @@ pub enum Next {
     Done,
 }
 
-/// The most operations that one call to [`Generator::next_of`] skips.
-const PASSED_OVER: usize = 1000;
 /// How long an idle worker waits before it polls the generator again, in nanoseconds.
 const AGAIN_NS: u64 = 1_000_000;
 
@@ -142,17 +147,9 @@ pub trait Generator: Send {
     fn next(&mut self, context: Context) -> Next;
 
     /// The next operation named `f`, for workers that perform only that one. Returns a wait if there is none yet.
-    ///
-    /// The default implementation generates and discards other operations. A generator that tracks the operations it
-    /// has issued, or that is finite, must override it.
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        for _ in 0..PASSED_OVER {
-            match self.next(context) {
-                Next::Invoke { invocation, .. } if invocation.f != f => {}
-                next => return next,
-            }
-        }
-        soon(context)
+    fn next_of(&mut self, mut context: Context, f: &'static str) -> Next {
+        context.wanted = Some(f);
+        self.next(context)
     }
 
     /// Called for each completion, so that later operations can depend on earlier results.
@@ -162,10 +159,6 @@ pub trait Generator: Send {
 impl<G: Generator + ?Sized> Generator for Box<G> {
     fn next(&mut self, context: Context) -> Next {
         (**self).next(context)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        (**self).next_of(context, f)
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -149,8 +149,8 @@ impl<G> Paced<G> {
     }
 }
 
-impl<G: Generator> Paced<G> {
-    fn ask(&mut self, context: Context, ask: impl FnOnce(&mut G) -> Next) -> Next {
+impl<G: Generator> Generator for Paced<G> {
+    fn next(&mut self, context: Context) -> Next {
         let due_ns = match self.pace {
             Pace::Closed => self.due_ns.max(context.now.0 as f64),
             // Start the schedule at the first call, so that the clients' startup time does not count as latency.
@@ -160,7 +160,7 @@ impl<G: Generator> Paced<G> {
         if due_ns >= self.end_ns {
             return Next::Done;
         }
-        match ask(&mut self.inner) {
+        match self.inner.next(context) {
             Next::Invoke { invocation, .. } => {
                 self.due_ns = self.next_ns(due_ns);
                 let due = Nanos(due_ns as u64);
@@ -174,16 +174,6 @@ impl<G: Generator> Paced<G> {
             Next::Wait { .. } if context.now.0 as f64 >= self.end_ns => Next::Done,
             other => other,
         }
-    }
-}
-
-impl<G: Generator> Generator for Paced<G> {
-    fn next(&mut self, context: Context) -> Next {
-        self.ask(context, |inner| inner.next(context))
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.ask(context, |inner| inner.next_of(context, f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
@@ -206,25 +196,15 @@ impl<G> TimeLimit<G> {
     }
 }
 
-impl<G: Generator> TimeLimit<G> {
-    fn ask(&mut self, context: Context, ask: impl FnOnce(&mut G) -> Next) -> Next {
+impl<G: Generator> Generator for TimeLimit<G> {
+    fn next(&mut self, context: Context) -> Next {
         if context.now.0 >= self.end.0 {
             return Next::Done;
         }
-        match ask(&mut self.inner) {
+        match self.inner.next(context) {
             Next::Invoke { at, .. } if at.0 >= self.end.0 => Next::Done,
             next => next,
         }
-    }
-}
-
-impl<G: Generator> Generator for TimeLimit<G> {
-    fn next(&mut self, context: Context) -> Next {
-        self.ask(context, |inner| inner.next(context))
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.ask(context, |inner| inner.next_of(context, f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -34,7 +34,7 @@ impl Run<'_> {
                 .collect(),
             ..Header::for_model(config.workload.model())
         };
-        for (name, value) in config.workload.built_in().iter().flat_map(|it| it.header) {
+        for (name, value) in config.workload.built_in().iter().flat_map(|it| it.header()) {
             header.other.insert((*name).to_owned(), (*value).into());
         }
         match (

@@ -151,6 +151,7 @@ mod tests {
             now: Nanos(ms * 1_000_000),
             worker: 1,
             node: 1,
+            wanted: None,
         };
         let Next::Invoke { invocation, .. } = load.next(context) else {
             return None;
@@ -174,6 +175,7 @@ mod tests {
                 now: Nanos(ms * 1_000_000),
                 worker,
                 node: 1,
+                wanted: None,
             })
         };
         assert!(matches!(next(5000, 1), Next::Invoke { .. }));

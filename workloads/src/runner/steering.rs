@@ -162,18 +162,14 @@ impl Generator for Steering {
         let wait = Next::Wait {
             until: Nanos(context.now.0 + POLL_NS),
         };
-        if state.is_paused {
+        if state.is_paused && context.wanted.is_none() {
             return wait;
-        } else if !state.is_quiet {
+        } else if !state.is_quiet || context.wanted.is_some() {
             return state.load.next(context);
         }
         let mut functions = state.load.shares().into_iter().map(|(f, _)| f);
         let read = functions.find(|f| matches!(*f, "get" | "read" | "scan" | "poll"));
         read.map_or(wait, |f| state.load.next_of(context, f))
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.0.lock().load.next_of(context, f)
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -199,6 +199,7 @@ impl Workers {
                 now: self.recorder.now(),
                 worker,
                 node,
+                wanted: None,
             };
             let probe = self.steering.as_ref().and_then(|it| it.turn(context));
             let is_probe = probe.is_some();
@@ -297,6 +298,7 @@ impl Workers {
                 now: completed,
                 node,
                 worker,
+                wanted: None,
             };
             if !is_probe {
                 generator.lock().update(context, &invocation, &outcome);

@@ -81,8 +81,7 @@ pub(super) fn check_replica(system: &System, replica: &Operation) -> Result<(), 
 /// Checks the whole system. If it has workloads of its own, its operations may have any name.
 pub(super) fn check(system: &System) -> Result<(), Problem> {
     let (deployment, has_workloads) = (&system.deployment, !system.workloads.is_empty());
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if system.name.is_empty() || !system.name.chars().all(plain) {
+    if !super::is_plain_name(&system.name) {
         return Err(Problem::new(
             "",
             "name",
@@ -177,38 +176,39 @@ fn check_name(section: &str, name: &str, has_workloads: bool) -> Result<(), Prob
     if has_workloads || known.contains(&name) {
         return Ok(());
     }
+    Err(Problem::new(section, "", unknown_operation(name, &known)))
+}
+
+/// The message for the name of an operation that is not among `known`.
+pub(super) fn unknown_operation(name: &str, known: &[&str]) -> String {
     let meant = match name {
         "read" => Some("get"),
         "write" | "put" => Some("set"),
+        "create" => Some("cas"),
         _ => nearest(name, known.iter().copied()),
     };
-    let message = match meant {
+    match meant {
         Some(meant) => format!("unknown operation `{name}`; did you mean `{meant}`?"),
         None => format!(
             "unknown operation `{name}`; choose from {}, or define it in a [workload.NAME]",
             known.join(", ")
         ),
-    };
-    Err(Problem::new(section, "", message))
+    }
 }
 
 /// Checks the placeholders in the URLs of these requests, because the nemesis silently ignores unknown ones.
 fn check_requests(requests: &Requests) -> Result<(), Problem> {
-    let changes = [
-        ("add", &requests.add),
-        ("remove", &requests.remove),
-        ("transfer", &requests.transfer),
+    let urls = [
+        ("add", requests.add.as_ref().map(|it| &it.url)),
+        ("remove", requests.remove.as_ref().map(|it| &it.url)),
+        ("transfer", requests.transfer.as_ref().map(|it| &it.url)),
+        ("leader", requests.leader.as_ref().map(|it| &it.url)),
+        ("members", requests.members.as_ref().map(|it| &it.url)),
     ];
-    let asked = [
-        ("leader", requests.leader.as_ref().map(|query| &query.request)),
-        ("members", requests.members.as_ref().map(|query| &query.request)),
-    ];
-    let changes = changes.map(|(name, request)| (name, request.as_ref()));
-    for (name, request) in changes.into_iter().chain(asked) {
+    for (name, url) in urls {
         let section = format!("requests.{name}");
-        let Some(request) = request else { continue };
-        let url = Template::parse(&request.url)
-            .map_err(|error| Problem::new(&section, "url", error.to_string()))?;
+        let Some(url) = url else { continue };
+        let url = Template::parse(url).map_err(|error| Problem::new(&section, "url", error))?;
         known(&section, &url, &[REQUEST_PLACEHOLDERS])?;
     }
     Ok(())

@@ -11,7 +11,7 @@ use super::problem::Problem;
 use super::rules::{Rule, status_pointer};
 use super::stream::{Stream, StreamForm};
 use super::template::{Bindings, Template};
-use super::{DriverKind, Operation, Ready, System};
+use super::{DriverKind, Ready, System};
 
 /// The .proto files of built-in systems.
 const SHIPPED: [(&str, &str); 1] = [("etcd.proto", include_str!("../../../systems/etcd.proto"))];
@@ -75,17 +75,8 @@ impl System {
     }
 
     fn all_requests(&self) -> Vec<Request<'_>> {
-        let mut operations: Vec<(String, &Operation)> = Vec::new();
-        operations.extend(self.setup.iter().map(|setup| ("setup".to_owned(), setup)));
-        operations.extend(
-            self.operation
-                .iter()
-                .map(|(name, it)| (format!("operation.{name}"), it)),
-        );
-        for (variant, change) in &self.variant {
-            let named = |(name, it)| (format!("variant.{variant}.operation.{name}"), it);
-            operations.extend(change.operation.iter().map(named));
-        }
+        let setup = self.setup.iter().map(|setup| ("setup".to_owned(), setup));
+        let operations = setup.chain(self.operation_tables());
         let ready = self
             .ready
             .as_ref()
@@ -104,7 +95,7 @@ impl System {
                 stream: None,
                 rules,
             });
-        let steps = operations.into_iter().flat_map(|(section, operation)| {
+        let steps = operations.flat_map(|(section, operation)| {
             operation.steps.iter().map(move |step| Request {
                 section: section.clone(),
                 call: step.call.clone(),
@@ -121,7 +112,7 @@ pub(super) fn check(system: &System) -> Result<(), Problem> {
     let is_grpc = matches!(system.driver, DriverKind::Grpc | DriverKind::Grpcs);
     for request in system.all_requests() {
         let names_error = |rule: &Rule| rule.json.contains_key(&status_pointer());
-        let is_http = |rule: &Rule| rule.status.is_some_and(|it| !it.matches(200) && !it.matches(500));
+        let is_http = |rule: &Rule| !rule.accepts(200) && !rule.accepts(500);
         let is_rpc = matches!(request.call, CallTemplate::Rpc { .. });
         let (needle, message) = match &request.call {
             _ if !is_rpc && request.rules.iter().any(names_error) => (

@@ -35,7 +35,6 @@ mod ports;
 mod problem;
 mod program;
 mod range;
-mod requests;
 mod role;
 mod rules;
 pub(crate) mod scenario;
@@ -80,7 +79,7 @@ pub(crate) use stream::Change;
 pub(crate) use stream::Stream;
 pub(crate) use template::{Bindings, JsonTemplate, Template};
 pub(crate) use tls::Tls;
-pub(crate) use workloads::{ProgramCommand, is_workload_name};
+pub(crate) use workloads::{ProgramCommand, is_plain_name};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -333,10 +332,8 @@ impl System {
     /// The built-in systems.
     #[must_use]
     pub fn shipped() -> Vec<Self> {
-        let systems = shipped::NAMES
-            .iter()
-            .map(|name| Self::find(name).expect("the shipped system files are checked by a test"));
-        systems.collect()
+        let find = |name| Self::find(name).expect("the shipped system files are checked by a test");
+        shipped::names().map(find).collect()
     }
 
     /// The variant called `name`, as a system of its own.
@@ -352,7 +349,7 @@ impl System {
                     names.join(", ")
                 )
             };
-            return Err(SystemError::Variant { message });
+            return Err(SystemError(message));
         };
         self.name = format!("{}-{name}", self.name);
         if !variant.about.is_empty() {
@@ -467,7 +464,7 @@ mod tests {
     #[test]
     fn the_shipped_files_and_their_variants_are_valid() {
         for system in System::shipped() {
-            assert!(shipped::NAMES.contains(&system.name.as_str()));
+            assert!(shipped::names().any(|name| name == system.name));
             for variant in system.variant.keys() {
                 let typed = format!("{}:{variant}", system.name);
                 let varied = System::find(&typed).expect("valid");

@@ -355,7 +355,7 @@ impl TryFrom<RawRequest> for Operation {
 impl TryFrom<RawRequest> for Step {
     type Error = String;
 
-    fn try_from(raw: RawRequest) -> Result<Self, String> {
+    fn try_from(mut raw: RawRequest) -> Result<Self, String> {
         if !raw.steps.is_empty() {
             return Err("`steps` cannot be nested".to_owned());
         }
@@ -364,39 +364,17 @@ impl TryFrom<RawRequest> for Step {
         }
         Ok(Self {
             reads_only: raw.reads_only,
-            rules: raw.rules,
-            stream: raw.stream,
-            call: CallTemplate::try_from(RawCall {
-                method: raw.method,
-                path: raw.path,
-                rpc: raw.rpc,
-                query: raw.query,
-                headers: raw.headers,
-                json: raw.json,
-                body: raw.body,
-                command: raw.command,
-            })?,
+            rules: std::mem::take(&mut raw.rules),
+            stream: raw.stream.take(),
+            call: CallTemplate::try_from(raw)?,
         })
     }
 }
 
-/// The fields that make a call, over HTTP or native.
-#[derive(Debug, Default)]
-struct RawCall {
-    method: Option<Method>,
-    path: Option<Template>,
-    rpc: Option<Template>,
-    query: BTreeMap<String, Template>,
-    headers: BTreeMap<String, Template>,
-    json: Option<JsonTemplate>,
-    body: Option<Template>,
-    command: Option<Vec<Template>>,
-}
-
-impl TryFrom<RawCall> for CallTemplate {
+impl TryFrom<RawRequest> for CallTemplate {
     type Error = String;
 
-    fn try_from(raw: RawCall) -> Result<Self, String> {
+    fn try_from(raw: RawRequest) -> Result<Self, String> {
         if let Some(rpc) = raw.rpc {
             let is_http = raw.path.is_some() || raw.method.is_some() || raw.body.is_some();
             return match is_http || raw.command.is_some() || !raw.query.is_empty() {
@@ -459,12 +437,12 @@ pub struct LeaderProbe {
 impl LeaderProbe {
     /// Converts a `requests.leader` query; `None` unless it is a plain GET to the node itself.
     pub(super) fn from_query(query: &nemesis::backend::admin::LeaderQuery) -> Option<Self> {
-        let path = query.request.url.strip_prefix("{url}")?;
-        if query.request.method != "GET" || query.request.body.is_some() {
+        let path = query.url.strip_prefix("{url}")?;
+        if query.method != "GET" || query.body.is_some() {
             return None;
         }
         let pointer = super::Pointer::try_from(query.pointer.clone()).ok()?;
-        let mut rule = Rule::plain(OutcomeKind::Ok);
+        let mut rule = Rule::default();
         match &query.equals {
             Some(wanted) => {
                 let wanted = JsonTemplate::Plain(wanted.clone());
@@ -502,7 +480,7 @@ impl TryFrom<RawLeader> for LeaderProbe {
 
     fn try_from(raw: RawLeader) -> Result<Self, String> {
         Ok(Self {
-            call: CallTemplate::try_from(RawCall {
+            call: CallTemplate::try_from(RawRequest {
                 method: raw.method,
                 path: raw.path,
                 rpc: raw.rpc,
@@ -510,7 +488,7 @@ impl TryFrom<RawLeader> for LeaderProbe {
                 headers: raw.headers,
                 json: raw.json,
                 command: raw.command,
-                ..RawCall::default()
+                ..RawRequest::default()
             })?,
             rules: raw.rules,
             term: raw.term,

@@ -1,35 +1,11 @@
 //! Errors in system files, with their line and a suggested correction.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// An error in a system file. It displays as one line.
 #[derive(Debug, thiserror::Error)]
-pub enum SystemError {
-    /// The file could not be read.
-    #[error("{}: {source}; give the path of a system file, or a built-in name from `workloads list`", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: std::io::Error,
-    },
-    /// The file is invalid.
-    #[error("{}:{line}: {message}", path.display())]
-    Parse {
-        /// The file.
-        path: PathBuf,
-        /// The line, counted from 1; 0 where the whole file is meant.
-        line: usize,
-        /// What is wrong and what was expected.
-        message: String,
-    },
-    /// There is no such variant.
-    #[error("{message}")]
-    Variant {
-        /// The requested variant and the available ones.
-        message: String,
-    },
-}
+#[error("{0}")]
+pub struct SystemError(pub(super) String);
 
 /// A validation error whose line has not been located yet.
 #[derive(Debug)]
@@ -101,11 +77,8 @@ impl Problem {
         } else {
             format!("[{section}]: ")
         };
-        SystemError::Parse {
-            path: path.to_owned(),
-            line: self.line.unwrap_or(found),
-            message: format!("{place}{}", self.message),
-        }
+        let line = self.line.unwrap_or(found);
+        SystemError(format!("{}:{line}: {place}{}", path.display(), self.message))
     }
 }
 
@@ -121,11 +94,7 @@ pub(super) fn syntax(path: &Path, text: &str, error: &toml::de::Error) -> System
         .map_or(String::new(), |name| format!("[{name}]: "));
     let message = error.message().trim().replace('\n', " ");
     let hint = suggestion(&message).map_or(String::new(), |meant| format!("; did you mean `{meant}`?"));
-    SystemError::Parse {
-        path: path.to_owned(),
-        line,
-        message: format!("{section}{message}{hint}"),
-    }
+    SystemError(format!("{}:{line}: {section}{message}{hint}", path.display()))
 }
 
 /// The table's name, if the line is a table header.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::problem::{Problem, nearest};
+use super::problem::Problem;
 use super::{Deployment, LeaderProbe, Login, Operation, System, Template};
 
 /// What a program may list. `ready` is sent whether or not it is listed.
@@ -83,12 +83,7 @@ pub(super) fn check(system: &System) -> Result<(), Problem> {
 
 /// Rejects the tables that a client program replaces, because they would have no effect.
 fn check_replaced(system: &System) -> Result<(), Problem> {
-    let varied = system.variant.iter().flat_map(|(variant, change)| {
-        let names = change.operation.keys();
-        names.map(move |name| format!("variant.{variant}.operation.{name}"))
-    });
-    let replaced = (system.operation.keys().map(|name| format!("operation.{name}")))
-        .chain(varied)
+    let replaced = (system.operation_tables().map(|(section, _)| section))
         .chain(system.setup.as_ref().map(|_| "setup".to_owned()))
         .chain(system.leader.as_ref().map(|_| "leader".to_owned()))
         .next();
@@ -127,22 +122,7 @@ impl ClientProgram {
         let Some(unknown) = self.operations.iter().find(is_unknown) else {
             return Ok(());
         };
-        let meant = match unknown.as_str() {
-            "read" => Some("get"),
-            "write" | "put" => Some("set"),
-            "create" => Some("cas"),
-            typed => nearest(typed, known.iter().copied()),
-        };
-        let advice = meant.map_or_else(
-            || {
-                format!(
-                    "choose from {}, or define it in a [workload.NAME]",
-                    known.join(", ")
-                )
-            },
-            |meant| format!("did you mean `{meant}`?"),
-        );
-        let message = format!("unknown operation `{unknown}`; {advice}");
+        let message = super::check::unknown_operation(unknown, &known);
         Err(Problem::new("client", format!("\"{unknown}\""), message))
     }
 

@@ -95,10 +95,11 @@ pub(crate) enum Ruling<'a> {
 }
 
 /// The outcome that a rule claims.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[allow(missing_docs)]
 pub enum OutcomeKind {
+    #[default]
     Ok,
     Mismatch,
     Fail,
@@ -112,21 +113,25 @@ pub enum OutcomeKind {
 }
 
 /// One rule: all conditions that it names must hold.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(from = "RawRule")]
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub struct Rule {
     /// What it means when this rule matches.
     pub outcome: OutcomeKind,
     /// Condition: the HTTP status, as `"200"`, `"4xx"` or `"*"`. Native clients report 200, or 500 for an error
     /// that the system returned.
-    pub status: Option<StatusPattern>,
+    pub(super) status: Option<Status>,
     /// Condition: JSON pointers and the values that they must have.
+    #[serde(default)]
     pub json: BTreeMap<Pointer, JsonTemplate>,
     /// Condition: JSON pointers that must all have the same value.
+    #[serde(default)]
     pub same: Vec<Pointer>,
     /// Condition: JSON pointers that must resolve.
+    #[serde(default)]
     pub present: Vec<Pointer>,
     /// Condition: JSON pointers that must not resolve.
+    #[serde(default)]
     pub absent: Vec<Pointer>,
     /// Condition: a string that the body contains.
     pub contains: Option<String>,
@@ -135,6 +140,7 @@ pub struct Rule {
     /// JSON pointer to the value that was read. The rule matches only if it resolves.
     pub value: Option<Pointer>,
     /// The key does not exist: the read returned nothing.
+    #[serde(default)]
     pub missing: bool,
     /// JSON pointer to what a cas found instead.
     pub current: Option<Pointer>,
@@ -143,51 +149,16 @@ pub struct Rule {
     pub rev: Option<Pointer>,
     /// For `next`: placeholder names for later steps, and the pointers to their values. The rule matches only if
     /// all of them resolve.
+    #[serde(default)]
     pub capture: BTreeMap<String, Pointer>,
 }
 
-/// A rule as it is written in the file, where `status` may be the name of a gRPC status.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RawRule {
-    outcome: OutcomeKind,
-    status: Option<Status>,
-    #[serde(default)]
-    json: BTreeMap<Pointer, JsonTemplate>,
-    #[serde(default)]
-    same: Vec<Pointer>,
-    #[serde(default)]
-    present: Vec<Pointer>,
-    #[serde(default)]
-    absent: Vec<Pointer>,
-    contains: Option<String>,
-    lacks: Option<String>,
-    value: Option<Pointer>,
-    #[serde(default)]
-    missing: bool,
-    current: Option<Pointer>,
-    rev: Option<Pointer>,
-    #[serde(default)]
-    capture: BTreeMap<String, Pointer>,
-}
-
-impl From<RawRule> for Rule {
-    fn from(raw: RawRule) -> Self {
-        Self {
-            outcome: raw.outcome,
-            current: raw.current,
-            status: raw.status.map(|status| status.pattern),
-            json: (raw.json.into_iter().chain(raw.status.and_then(Status::condition))).collect(),
-            same: raw.same,
-            present: raw.present,
-            absent: raw.absent,
-            contains: raw.contains,
-            lacks: raw.lacks,
-            value: raw.value,
-            missing: raw.missing,
-            rev: raw.rev,
-            capture: raw.capture,
-        }
+impl<'de> Deserialize<'de> for Rule {
+    /// Reads the fields, and adds the condition that the name of a gRPC status stands for.
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut rule = Self::deserialize(from)?;
+        rule.json.extend(rule.status.and_then(Status::condition));
+        Ok(rule)
     }
 }
 
@@ -253,28 +224,14 @@ impl Rule {
         self.json.values().flat_map(JsonTemplate::templates)
     }
 
-    /// A rule without conditions.
-    pub(super) fn plain(outcome: OutcomeKind) -> Self {
-        Self {
-            outcome,
-            status: None,
-            json: BTreeMap::new(),
-            same: Vec::new(),
-            present: Vec::new(),
-            absent: Vec::new(),
-            contains: None,
-            lacks: None,
-            value: None,
-            missing: false,
-            current: None,
-            rev: None,
-            capture: BTreeMap::new(),
-        }
+    /// Whether the rule applies to responses with this status.
+    pub(super) fn accepts(&self, status: u16) -> bool {
+        self.status.is_none_or(|it| it.pattern.matches(status))
     }
 
     /// Whether it matches every response, which makes later rules unreachable.
     fn matches_all(&self) -> bool {
-        let any_status = self.status.is_none_or(|status| status == StatusPattern::Any);
+        let any_status = self.status.is_none_or(|it| it.pattern == StatusPattern::Any);
         let unconditional =
             self.json.is_empty() && self.same.is_empty() && self.present.is_empty() && self.absent.is_empty();
         any_status
@@ -305,7 +262,7 @@ impl Rule {
     pub(crate) fn ends_stream(&self, piece: &Answer) -> bool {
         self.missing
             && self.reads_body()
-            && self.status == Some(StatusPattern::Exactly(200))
+            && self.status.map(|it| it.pattern) == Some(StatusPattern::Exactly(200))
             && self
                 .apply(piece, Encoding::String, &Bindings::new(), false)
                 .is_some()
@@ -379,7 +336,7 @@ impl Rule {
                 .at(&pointer.fill(bindings))
                 .filter(|_| !answer.broken || pointer.is_header())
         };
-        let holds = self.status.is_none_or(|pattern| pattern.matches(answer.status))
+        let holds = self.accepts(answer.status)
             && self.json.iter().all(|(pointer, expected)| {
                 at(pointer).is_some_and(|found| alike(&found, &expected.fill(bindings), encoding))
             })
@@ -546,10 +503,7 @@ impl Rule {
         let may_go_on = rules.iter().any(|rule| rule.outcome == OutcomeKind::Next);
         rules
             .iter()
-            .take_while(|rule| {
-                let asked = rule.status.is_none_or(|pattern| pattern.matches(answer.status));
-                !(answer.broken && asked && rule.reads_body())
-            })
+            .take_while(|rule| !(answer.broken && rule.accepts(answer.status) && rule.reads_body()))
             .enumerate()
             .find_map(|(index, rule)| {
                 let ruling = rule.apply(answer, encoding, bindings, may_go_on)?;

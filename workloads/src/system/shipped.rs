@@ -6,31 +6,38 @@ use std::path::PathBuf;
 use super::problem::nearest;
 use super::{Operation, System};
 
-/// The names of the built-in systems, in the order of `workloads list`. If one name is a prefix of another, the shorter
+/// The names and the texts of these files in `systems/`.
+macro_rules! files {
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_str!(concat!("../../../systems/", $name)))),*]
+    };
+}
+
+/// The built-in systems, in the order of `workloads list`. If one name is a prefix of another, the shorter
 /// one must come first.
-pub(super) const NAMES: &[&str] = &[
-    "kvnode",
-    "kvnode-grpc",
-    "kvnode-sharded",
-    "etcd",
-    "etcd-grpc",
-    "redis",
-    "redis-cluster",
-    "redis-sentinel",
-    "zookeeper",
-    "postgres",
-    "postgres-sessions",
-    "mariadb",
-    "galera",
-    "dqlite-demo",
-    "nats",
-    "mongodb",
-    "valkey",
-    "seaweedfs",
-    "rabbitmq",
-    "nats-streams",
-    "redis-streams",
-    "sqlite",
+const SYSTEMS: &[(&str, &str)] = files![
+    "kvnode.toml",
+    "kvnode-grpc.toml",
+    "kvnode-sharded.toml",
+    "etcd.toml",
+    "etcd-grpc.toml",
+    "redis.toml",
+    "redis-cluster.toml",
+    "redis-sentinel.toml",
+    "zookeeper.toml",
+    "postgres.toml",
+    "postgres-sessions.toml",
+    "mariadb.toml",
+    "galera.toml",
+    "dqlite-demo.toml",
+    "nats.toml",
+    "mongodb.toml",
+    "valkey.toml",
+    "seaweedfs.toml",
+    "rabbitmq.toml",
+    "nats-streams.toml",
+    "redis-streams.toml",
+    "sqlite.toml"
 ];
 
 /// The default operations of Maelstrom's `lin-kv` workload. A system file may override them.
@@ -90,31 +97,13 @@ pub(super) fn canonical(typed: &str) -> String {
 
 /// The text of the file called `name`.
 pub(super) fn text(name: &str) -> Option<&'static str> {
-    Some(match name {
-        "kvnode" => include_str!("../../../systems/kvnode.toml"),
-        "kvnode-grpc" => include_str!("../../../systems/kvnode-grpc.toml"),
-        "kvnode-sharded" => include_str!("../../../systems/kvnode-sharded.toml"),
-        "etcd" => include_str!("../../../systems/etcd.toml"),
-        "redis" => include_str!("../../../systems/redis.toml"),
-        "redis-cluster" => include_str!("../../../systems/redis-cluster.toml"),
-        "redis-sentinel" => include_str!("../../../systems/redis-sentinel.toml"),
-        "zookeeper" => include_str!("../../../systems/zookeeper.toml"),
-        "postgres" => include_str!("../../../systems/postgres.toml"),
-        "etcd-grpc" => include_str!("../../../systems/etcd-grpc.toml"),
-        "postgres-sessions" => include_str!("../../../systems/postgres-sessions.toml"),
-        "mariadb" => include_str!("../../../systems/mariadb.toml"),
-        "galera" => include_str!("../../../systems/galera.toml"),
-        "dqlite-demo" => include_str!("../../../systems/dqlite-demo.toml"),
-        "nats" => include_str!("../../../systems/nats.toml"),
-        "mongodb" => include_str!("../../../systems/mongodb.toml"),
-        "valkey" => include_str!("../../../systems/valkey.toml"),
-        "seaweedfs" => include_str!("../../../systems/seaweedfs.toml"),
-        "rabbitmq" => include_str!("../../../systems/rabbitmq.toml"),
-        "nats-streams" => include_str!("../../../systems/nats-streams.toml"),
-        "redis-streams" => include_str!("../../../systems/redis-streams.toml"),
-        "sqlite" => include_str!("../../../systems/sqlite.toml"),
-        _ => return None,
-    })
+    let place = names().position(|known| known == name)?;
+    Some(SYSTEMS[place].1)
+}
+
+/// The names of the built-in systems.
+pub(super) fn names() -> impl DoubleEndedIterator<Item = &'static str> {
+    SYSTEMS.iter().map(|(file, _)| file.trim_end_matches(".toml"))
 }
 
 /// The Python helper, which every client program can import.
@@ -123,40 +112,20 @@ pub(crate) const HELPER: (&str, &str) = (
     include_str!("../../../clients/python/ordeal_client.py"),
 );
 /// The programs of built-in systems, by their names in `systems/`.
-const CLIENTS: &[(&str, &str)] = &[
-    (
-        "redis_exercise.py",
-        include_str!("../../../systems/redis_exercise.py"),
-    ),
-    (
-        "nats_exercise.py",
-        include_str!("../../../systems/nats_exercise.py"),
-    ),
-    (
-        "sqlite_client.py",
-        include_str!("../../../systems/sqlite_client.py"),
-    ),
-    (
-        "mongodb_client.py",
-        include_str!("../../../systems/mongodb_client.py"),
-    ),
-    (
-        "nats-streams_client.py",
-        include_str!("../../../systems/nats-streams_client.py"),
-    ),
-    (
-        "rabbitmq_client.py",
-        include_str!("../../../systems/rabbitmq_client.py"),
-    ),
+const CLIENTS: &[(&str, &str)] = files![
+    "redis_exercise.py",
+    "nats_exercise.py",
+    "sqlite_client.py",
+    "mongodb_client.py",
+    "nats-streams_client.py",
+    "rabbitmq_client.py"
 ];
 
 /// The names and texts of the files that a run writes for the client program of `system`. A built-in system finds them
 /// in `{here}`.
 pub(crate) fn client_files(system: &System) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let base = NAMES
-        .iter()
-        .rfind(|name| system.file.is_none() && system.name.starts_with(**name));
-    let file = base.and_then(|name| text(name)).unwrap_or_default();
+    let base = names().rfind(|name| system.file.is_none() && system.name.starts_with(name));
+    let file = base.and_then(text).unwrap_or_default();
     let is_its_own = move |(name, _): &&(&str, &str)| file.contains(*name);
     CLIENTS.iter().filter(is_its_own).copied().chain([HELPER])
 }
@@ -168,12 +137,11 @@ pub(super) fn path(name: &str) -> PathBuf {
 
 /// The error message for an unknown system name.
 pub(super) fn unknown(name: &str) -> String {
-    let hint = nearest(name, NAMES.iter().copied())
-        .map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));
+    let hint = nearest(name, names()).map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));
     format!(
         "unknown system `{name}`{hint}; choose from {}, or give the path of your own file, such as \
          ./{name}.toml",
-        NAMES.join(", ")
+        Vec::from_iter(names()).join(", ")
     )
 }
 

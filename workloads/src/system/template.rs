@@ -24,20 +24,6 @@ enum Part {
     Placeholder(String, Vec<Filter>),
 }
 
-/// An error in parsing a template.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TemplateError {
-    /// A `{` without its `}`.
-    #[error("`{0}` has a {{ that is never closed (write {{{{ for a literal brace)")]
-    Unclosed(String),
-    /// A `}` without its `{`.
-    #[error("`{0}` has a }} that was never opened (write }}}} for a literal brace)")]
-    Unopened(String),
-    /// A filter that does not exist.
-    #[error("{0}")]
-    Filter(String),
-}
-
 /// The values of placeholders.
 #[derive(Debug, Clone, Default)]
 pub struct Bindings<'a>(Vec<(Cow<'a, str>, Json)>);
@@ -136,7 +122,9 @@ impl Template {
     ///
     /// # Errors
     /// If a brace is unmatched or a filter is unknown.
-    pub fn parse(text: &str) -> Result<Self, TemplateError> {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let unclosed = || format!("`{text}` has a {{ that is never closed (write {{{{ for a literal brace)");
+        let unopened = || format!("`{text}` has a }} that was never opened (write }}}} for a literal brace)");
         let mut parts = Vec::new();
         let mut plain = String::new();
         let mut rest = text.chars().peekable();
@@ -149,19 +137,18 @@ impl Template {
                 '{' => {
                     let mut name = String::new();
                     loop {
-                        match rest.next() {
-                            Some('}') => break,
-                            Some(c) => name.push(c),
-                            None => return Err(TemplateError::Unclosed(text.to_owned())),
+                        match rest.next().ok_or_else(unclosed)? {
+                            '}' => break,
+                            c => name.push(c),
                         }
                     }
                     if !plain.is_empty() {
                         parts.push(Part::Text(std::mem::take(&mut plain)));
                     }
-                    let (name, filters) = Filter::split(&name).map_err(TemplateError::Filter)?;
+                    let (name, filters) = Filter::split(&name)?;
                     parts.push(Part::Placeholder(name.to_owned(), filters));
                 }
-                '}' => return Err(TemplateError::Unopened(text.to_owned())),
+                '}' => return Err(unopened()),
                 c => plain.push(c),
             }
         }
@@ -273,9 +260,9 @@ impl Template {
 }
 
 impl TryFrom<String> for Template {
-    type Error = TemplateError;
+    type Error = String;
 
-    fn try_from(text: String) -> Result<Self, TemplateError> {
+    fn try_from(text: String) -> Result<Self, String> {
         Self::parse(&text)
     }
 }
@@ -296,9 +283,9 @@ pub enum JsonTemplate {
 }
 
 impl TryFrom<Json> for JsonTemplate {
-    type Error = TemplateError;
+    type Error = String;
 
-    fn try_from(json: Json) -> Result<Self, TemplateError> {
+    fn try_from(json: Json) -> Result<Self, String> {
         Ok(match json {
             Json::String(text) => Self::Text(Template::parse(&text)?),
             Json::Array(items) => {
@@ -308,7 +295,7 @@ impl TryFrom<Json> for JsonTemplate {
                 let entries = map
                     .into_iter()
                     .map(|(name, value)| Ok((name, Self::try_from(value)?)));
-                Self::Object(entries.collect::<Result<_, _>>()?)
+                Self::Object(entries.collect::<Result<_, String>>()?)
             }
             other => Self::Plain(other),
         })
@@ -396,8 +383,9 @@ mod tests {
 
     #[test]
     fn lonely_braces_are_refused() {
-        assert_eq!(Template::parse("a{b"), Err(TemplateError::Unclosed("a{b".into())));
-        assert!(matches!(Template::parse("{a|b}"), Err(TemplateError::Filter(_))));
-        assert_eq!(Template::parse("a}b"), Err(TemplateError::Unopened("a}b".into())));
+        let error = |text| Template::parse(text).unwrap_err();
+        assert!(error("a{b").starts_with("`a{b` has a { that is never closed"));
+        assert!(error("{a|b}").starts_with("unknown filter"));
+        assert!(error("a}b").starts_with("`a}b` has a } that was never opened"));
     }
 }

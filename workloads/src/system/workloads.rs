@@ -53,7 +53,7 @@ pub(crate) struct ProgramCommand {
 impl WorkloadProgram {
     pub(super) fn check(&self, name: &str, system: &System) -> Result<(), Problem> {
         let section = format!("workload.{name}");
-        if !is_workload_name(name) {
+        if !is_plain_name(name) {
             let message = "the name of a workload may contain only letters, digits, - and _";
             return Err(Problem::new(section, "", message));
         }
@@ -88,8 +88,8 @@ impl WorkloadProgram {
     }
 }
 
-/// Whether a workload may have this name, which also names folders.
-pub(crate) fn is_workload_name(name: &str) -> bool {
+/// Whether a system, a workload, a role or a fault may have this name, which also names folders.
+pub(crate) fn is_plain_name(name: &str) -> bool {
     !name.is_empty()
         && name
             .chars()

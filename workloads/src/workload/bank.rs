@@ -17,15 +17,8 @@ use crate::system::{OVERDRAFT, Outcome};
 pub(super) static BANK: Workload = Workload {
     name: "bank",
     about: "transfers between accounts, and reads of all accounts at once",
-    finds: "reads that are not a snapshot; transfers that are partial, duplicated or lost",
-    often: "every change to transactions; nightly",
     model: "bank",
-    header: &[
-        ("total-amount", ACCOUNTS as i64 * BALANCE),
-        ("untouched-balance", BALANCE),
-    ],
     needs: &["txn"],
-    faults: None,
     load: |options| Box::new(Transfers::new(options)),
     speak,
 };
@@ -36,6 +29,11 @@ pub(super) const ACCOUNTS: usize = 8;
 const BALANCE: i64 = 20;
 /// The largest amount of one transfer.
 const MOST: i64 = 5;
+/// What the checker needs to know about the accounts.
+pub(super) const HEADER: &[(&str, i64)] = &[
+    ("total-amount", ACCOUNTS as i64 * BALANCE),
+    ("untouched-balance", BALANCE),
+];
 /// Share of reads, 0 to 1.
 const READS: f64 = 0.5;
 
@@ -121,10 +119,11 @@ impl Transfers {
             places: options.choice.among(ACCOUNTS),
         }
     }
+}
 
-    /// The next operation, restricted to `wanted` if that is given.
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
-        let reads = is_to_be("read", wanted, self.rng.random_bool(READS));
+impl Generator for Transfers {
+    fn next(&mut self, context: Context) -> Next {
+        let reads = is_to_be("read", context.wanted, self.rng.random_bool(READS));
         let invocation = if reads {
             Invocation::new("read", "", Value::Nil)
         } else {
@@ -136,16 +135,6 @@ impl Transfers {
             Invocation::new("transfer", "", Value::from(asked))
         };
         at_once(context, invocation)
-    }
-}
-
-impl Generator for Transfers {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 }
 

@@ -16,12 +16,8 @@ use crate::system::Outcome;
 pub(crate) static BROKER: Workload = Workload {
     name: "broker",
     about: "messages are published to queues, received and acknowledged; the queues are drained at the end",
-    finds: "lost, unexpected, duplicated or reordered messages, and redelivery after an acknowledgement",
-    often: "every change to storage or replication; nightly",
     model: "broker-queue",
-    header: &[],
     needs: &["publish", "receive", "ack", "depth"],
-    faults: None,
     load: |options| Box::new(Traffic::new(options)),
     speak,
 };
@@ -81,8 +77,13 @@ impl Traffic {
             owed: BTreeMap::new(),
         }
     }
+}
 
-    fn draw(&mut self, context: Context, publishes: bool) -> Next {
+impl Generator for Traffic {
+    fn next(&mut self, context: Context) -> Next {
+        let publishes = context
+            .wanted
+            .map_or_else(|| self.rng.random_bool(PUBLISHES), |f| f == "publish");
         let invocation = self.owed.remove(&context.worker).unwrap_or_else(|| {
             let queue = format!("q{}", self.places.draw(&mut self.rng));
             self.published += i64::from(publishes);
@@ -92,17 +93,6 @@ impl Traffic {
             }
         });
         at_once(context, invocation)
-    }
-}
-
-impl Generator for Traffic {
-    fn next(&mut self, context: Context) -> Next {
-        let publishes = self.rng.random_bool(PUBLISHES);
-        self.draw(context, publishes)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, f == "publish")
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -40,12 +40,11 @@ struct CollectionLoad {
     window: Window<()>,
 }
 
-impl CollectionLoad {
-    /// The next operation; `wanted` restricts it to one of the two.
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
+impl Generator for CollectionLoad {
+    fn next(&mut self, context: Context) -> Next {
         let (kind, (drawn, share)) = (&self.kind, self.kind.drawn);
         let place = self.window.draw(&mut self.rng);
-        let writes = is_to_be(drawn, wanted, self.rng.random_bool(share)) == (drawn == kind.write.0);
+        let writes = is_to_be(drawn, context.wanted, self.rng.random_bool(share)) == (drawn == kind.write.0);
         let random = kind.largest.map(|largest| self.rng.random_range(1..=largest));
         let (key, (), written) = self.window.take_numbered(place, || ((), kind.operations_per_key));
         *written += i64::from(writes);
@@ -54,16 +53,6 @@ impl CollectionLoad {
             false => (kind.read.0, Value::Nil),
         };
         at_once(context, Invocation::new(f, key, value))
-    }
-}
-
-impl Generator for CollectionLoad {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 
     fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -11,12 +11,8 @@ use crate::system::Outcome;
 pub(super) static COUNTER: Workload = Workload {
     name: "counter",
     about: "increments of counters, which are read periodically and at the end",
-    finds: "lost or duplicated increments; less precise than append, whose writes are unique",
-    often: "nightly",
     model: "counter",
-    header: &[],
     needs: &["get", "append"],
-    faults: None,
     load,
     speak,
 };

@@ -11,12 +11,8 @@ use crate::generator::{Context, Generator, Invocation, Next, Unused, at_once, is
 pub(super) static CREATE: Workload = Workload {
     name: "create",
     about: "four clients at once try to create each fresh key, and earlier keys are read",
-    finds: "a put-if-absent with several winners, or whose loser overwrites the winner; lost keys",
-    often: "every change to conditional writes, 10 s; needs no faults",
     model: "kv",
-    header: &[],
     needs: &["get", "create"],
-    faults: None,
     load: |options| Box::new(Race::new(options)),
     speak: plainly,
 };
@@ -47,10 +43,12 @@ impl Race {
     fn keys(&self) -> u64 {
         self.creates.div_ceil(RACERS.into())
     }
+}
 
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
+impl Generator for Race {
+    fn next(&mut self, context: Context) -> Next {
         let (key, racer) = (self.creates / u64::from(RACERS), self.creates % u64::from(RACERS));
-        if !is_to_be("get", wanted, self.reads < key) {
+        if !is_to_be("get", context.wanted, self.reads < key) {
             self.creates += 1;
             let pair = vec![Value::Nil, Value::Int(racer.cast_signed() + 1)];
             return at_once(
@@ -66,16 +64,6 @@ impl Race {
         self.reads += 1;
         let keys = oldest..self.keys();
         at_once(context, get(format!("k{}", self.rng.random_range(keys))))
-    }
-}
-
-impl Generator for Race {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 }
 

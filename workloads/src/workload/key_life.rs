@@ -101,29 +101,19 @@ fn renamed(mut invocation: Invocation) -> Invocation {
     invocation
 }
 
-impl Lasting {
-    fn draw(&mut self, next: impl FnOnce(&mut Box<dyn Load>) -> Next) -> Next {
+impl Generator for Lasting {
+    fn next(&mut self, context: Context) -> Next {
         self.left -= 1;
         if self.left > 0 {
-            return next(&mut self.main);
+            return self.main.next(context);
         }
         self.gap += 1;
         self.left = self.gap;
-        let mut next = next(&mut self.lasting);
+        let mut next = self.lasting.next(context);
         if let Next::Invoke { invocation, .. } = &mut next {
             *invocation = renamed(invocation.clone());
         }
         next
-    }
-}
-
-impl Generator for Lasting {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(|load| load.next(context))
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(|load| load.next_of(context, f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

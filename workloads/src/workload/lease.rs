@@ -28,12 +28,8 @@ use crate::system::Outcome;
 pub(super) static LEASE: Workload = Workload {
     name: "lease",
     about: "clients wait for locks that are tied to leases; some leases are revoked while they wait, and some expire",
-    finds: "a lock granted while its holder's lease is alive, or granted to a lease that has ended",
-    often: "every change to locks or leases, 30 s; nightly",
     model: "kv",
-    header: &[],
     needs: &["grant", "lock", "revoke"],
-    faults: None,
     load: |options| Box::new(Contend::new(options)),
     speak,
 };
@@ -112,23 +108,6 @@ impl Contend {
         }
     }
 
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
-        self.workers = self.workers.max(context.worker + 1);
-        let is_wanted = |f| wanted.is_none_or(|wanted| wanted == f);
-        if let Some(place) = (self.due.iter()).position(|(at, it)| *at <= context.now && is_wanted(it.f)) {
-            return at_once(context, self.due.remove(place).1);
-        }
-        // Limit the locks in use: each waiter blocks a worker, and one worker must remain for each lock's holder.
-        let room = (self.workers / LEASES as usize).clamp(1, self.keys);
-        if !is_wanted("set") || self.open.len() >= room {
-            return soon(context);
-        }
-        let (key, lease) = (format!("k{}", self.locks), first_lease(self.locks));
-        self.locks += 1;
-        self.open.insert(key.clone(), 1);
-        at_once(context, Invocation::new("set", key, holder(lease)))
-    }
-
     /// The operations that follow one that has completed, each with its delay in milliseconds.
     fn following(&mut self, done: &Invocation, outcome: &Outcome) -> Vec<(u64, &'static str, Value)> {
         let lease = lease_of(done);
@@ -163,11 +142,20 @@ impl Contend {
 
 impl Generator for Contend {
     fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
+        self.workers = self.workers.max(context.worker + 1);
+        let is_wanted = |f| context.wanted.is_none_or(|wanted| wanted == f);
+        if let Some(place) = (self.due.iter()).position(|(at, it)| *at <= context.now && is_wanted(it.f)) {
+            return at_once(context, self.due.remove(place).1);
+        }
+        // Limit the locks in use: each waiter blocks a worker, and one worker must remain for each lock's holder.
+        let room = (self.workers / LEASES as usize).clamp(1, self.keys);
+        if !is_wanted("set") || self.open.len() >= room {
+            return soon(context);
+        }
+        let (key, lease) = (format!("k{}", self.locks), first_lease(self.locks));
+        self.locks += 1;
+        self.open.insert(key.clone(), 1);
+        at_once(context, Invocation::new("set", key, holder(lease)))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

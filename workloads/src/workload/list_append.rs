@@ -10,12 +10,8 @@ use super::texts::elements;
 pub(super) static LIST_APPEND: Workload = Workload {
     name: "list-append",
     about: "transactions that append to several lists and read them",
-    finds: "violations of strict serializability, classified as Elle does",
-    often: "every change to transactions; nightly",
     model: "list-append",
-    header: &[],
     needs: &["txn"],
-    faults: None,
     load: |options| Box::new(Transactions::new(options, Write::Append)),
     speak: |invocation, answers| speak(invocation, answers, |text| Value::List(elements(&text))),
 };

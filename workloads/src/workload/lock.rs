@@ -14,12 +14,8 @@ use crate::system::{Outcome, is_rejection};
 pub(super) static LOCK: Workload = Workload {
     name: "lock",
     about: "clients acquire and release locks with cas; the value names the owner",
-    finds: "two owners at once, and lost locks: non-atomic cas, cas on stale data, resurrected writes",
-    often: "nightly",
     model: "lock",
-    header: &[],
     needs: &["get", "cas"],
-    faults: None,
     load: |options| Box::new(Hold::new(options)),
     speak,
 };
@@ -99,11 +95,12 @@ impl Hold {
             turns: 0,
         }
     }
+}
 
-    /// The next operation, restricted to `wanted` if that is given.
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
+impl Generator for Hold {
+    fn next(&mut self, context: Context) -> Next {
         let own = self.held.get_mut(&context.worker);
-        let held = match wanted {
+        let held = match context.wanted {
             Some("acquire") => None,
             // A worker that only releases may release others' locks, since owners are identified by name.
             Some(_) => own
@@ -113,7 +110,7 @@ impl Hold {
         };
         let invocation = match held {
             Some((key, owner)) => Invocation::new("release", key, owner),
-            None if wanted == Some("release") => return soon(context),
+            None if context.wanted == Some("release") => return soon(context),
             None => {
                 let place = self.window.draw(&mut self.rng);
                 let (name, ()) = self.window.take(place, || ((), self.life));
@@ -123,16 +120,6 @@ impl Hold {
             }
         };
         at_once(context, invocation)
-    }
-}
-
-impl Generator for Hold {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -17,12 +17,8 @@ use crate::system::Outcome;
 pub(super) static LOG: Workload = Workload {
     name: "log",
     about: "messages are appended to Kafka-style logs, which every client polls in order",
-    finds: "lost or duplicated messages, offsets that hold two messages, and polls that skip or go back",
-    often: "every change to storage or replication; nightly",
     model: "kafka-log",
-    header: &[],
     needs: &["send", "poll"],
-    faults: None,
     load: |options| Box::new(Logs::new(options)),
     speak,
 };
@@ -107,10 +103,12 @@ impl Logs {
             }),
         }
     }
+}
 
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
+impl Generator for Logs {
+    fn next(&mut self, context: Context) -> Next {
         let place = self.window.draw(&mut self.rng);
-        let sends = is_to_be("send", wanted, self.rng.random_bool(SENDS));
+        let sends = is_to_be("send", context.wanted, self.rng.random_bool(SENDS));
         let (key, log, sent) = self
             .window
             .take_numbered(place, || (Log::default(), self.operations_per_key));
@@ -120,16 +118,6 @@ impl Logs {
             false => ("poll", log.positions.get(&context.worker).copied().unwrap_or(0)),
         };
         at_once(context, Invocation::new(f, key, Value::Int(value)))
-    }
-}
-
-impl Generator for Logs {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -14,12 +14,8 @@ use crate::system::Outcome;
 pub(super) static LONG_FORK: Workload = Workload {
     name: "long-fork",
     about: "keys are written once each and read in small groups",
-    finds: "reads that disagree about the order of writes, such as snapshots from different replicas",
-    often: "every change to transactions or reads; nightly",
     model: "long-fork",
-    header: &[],
     needs: &["set", "txn"],
-    faults: None,
     load: |options| Box::new(Groups::new(options)),
     speak,
 };
@@ -111,11 +107,6 @@ impl Generator for Groups {
             read(*group)
         };
         at_once(context, invocation)
-    }
-
-    fn next_of(&mut self, context: Context, _f: &'static str) -> Next {
-        // Every operation is a `txn`.
-        self.next(context)
     }
 }
 

@@ -18,12 +18,8 @@ use crate::system::{ErrorCode, Outcome};
 pub(super) static LONG_WATCH: Workload = Workload {
     name: "long-watch",
     about: "watches stay open at each node, some from a future revision, while the other clients mostly write",
-    finds: "events that are repeated, skipped or too old after a node catches up from a snapshot",
-    often: "every change to watches or snapshots, 60 s with long partitions; nightly",
     model: "watch",
-    header: &[],
     needs: &["get", "set", "watch"],
-    faults: None,
     load: |options| Box::new(LongWatches::new(options)),
     speak,
 };
@@ -106,30 +102,22 @@ impl LongWatches {
         invocation.value = Value::map(fields.chain([number]));
         invocation
     }
+}
 
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
-        if is_to_be("watch", wanted, self.is_watcher(context)) {
+impl Generator for LongWatches {
+    fn next(&mut self, context: Context) -> Next {
+        if is_to_be("watch", context.wanted, self.is_watcher(context)) {
             return at_once(context, self.watch(context));
         }
         self.workers.entry(context.worker).or_default();
         let (place, reads) = (self.window.draw(&mut self.rng), self.rng.random_bool(READS));
         let fresh = ((), self.operations_per_key);
         let (key, (), last) = self.window.take_numbered(place, || fresh);
-        if is_to_be("get", wanted, reads) {
+        if is_to_be("get", context.wanted, reads) {
             return at_once(context, get(key));
         }
         *last += 1;
         at_once(context, Invocation::new("set", key, Value::Int(*last)))
-    }
-}
-
-impl Generator for LongWatches {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -2,21 +2,15 @@
 
 use super::REPEATED_APPEND;
 use super::{Load, LoadOptions, Workload, get, plainly};
-use crate::generator::{Context, Generator, Invocation, Kind, Mixed, MixedOptions, Next, Unused};
-use crate::system::Outcome;
+use crate::generator::{Invocation, Kind, Mixed, MixedOptions, Unused};
 
 /// The default workload: registers, deletes, appends and retried appends, as far as the system supports
 /// them.
 pub(super) static MIX: Workload = Workload {
     name: "mix",
     about: "all single-key operations that the system supports: get, set, cas, delete, append, retries",
-    finds: "stale reads, lost and duplicated writes, resurrected values, non-atomic cas, state lost from snapshots \
-         and sessions",
-    often: "every change, 30 s; nightly with other seeds",
     model: "kv",
-    header: &[],
     needs: &["get", "set", "cas"],
-    faults: None,
     load: |options| {
         let mut kinds = vec![(Kind::Register, 4)];
         kinds.extend(options.deletes.then_some((Kind::Mortal, 2)));
@@ -31,12 +25,8 @@ pub(super) static MIX: Workload = Workload {
 pub(super) static KV: Workload = Workload {
     name: "kv",
     about: "get, set, cas, delete and append on many keys, each sent once",
-    finds: "stale reads, lost writes, resurrected values, non-atomic cas",
-    often: "every change, 30 s",
     model: "kv",
-    header: &[],
     needs: &["get", "set", "cas", "delete", "append"],
-    faults: None,
     load: |options| {
         keys(
             options,
@@ -50,12 +40,8 @@ pub(super) static KV: Workload = Workload {
 pub(super) static RETRIES: Workload = Workload {
     name: "retries",
     about: "appends with an Idempotency-Key, retried when the response is lost, by a few clients at a time",
-    finds: "requests applied twice or wrongly dropped as duplicates; sessions lost in snapshots",
-    often: "every change to sessions, snapshots or forwarding; nightly",
     model: "kv",
-    header: &[],
     needs: &["get", "append"],
-    faults: None,
     load: |options| keys(options, vec![(Kind::Repeated, 1)]),
     speak: plainly,
 };
@@ -64,12 +50,8 @@ pub(super) static RETRIES: Workload = Workload {
 pub(super) static CHURN: Workload = Workload {
     name: "churn",
     about: "the kv workload while members are removed, added back and crashed",
-    finds: "votes from non-members, two quorums, learners that vote before they have caught up",
-    often: "every change to membership; nightly",
     model: "kv",
-    header: &[],
     needs: &["get", "set", "cas"],
-    faults: Some(&["membership", "partition-one", "kill-one"]),
     load: MIX.load,
     speak: plainly,
 };
@@ -84,38 +66,16 @@ pub(super) fn keys(options: &LoadOptions, kinds: Vec<(Kind, u32)>) -> Box<dyn Lo
         kinds,
         ..MixedOptions::default()
     };
-    Box::new(Keys {
-        mixed: Mixed::new(options.clone()),
-        options,
-    })
+    Box::new(Mixed::new(options))
 }
 
-struct Keys {
-    mixed: Mixed,
-    options: MixedOptions,
-}
-
-impl Generator for Keys {
-    fn next(&mut self, context: Context) -> Next {
-        self.mixed.next(context)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.mixed.next_of(context, f)
-    }
-
-    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        self.mixed.update(context, invocation, outcome);
-    }
-}
-
-impl Load for Keys {
+impl Load for Mixed {
     fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
-        self.mixed.reserve(wanted)
+        Mixed::reserve(self, wanted)
     }
 
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
-        self.mixed.keys_used().into_iter().map(get).collect()
+        self.keys_used().into_iter().map(get).collect()
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {

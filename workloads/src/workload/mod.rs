@@ -112,18 +112,10 @@ pub struct Workload {
     pub name: &'static str,
     /// What it does, in a line.
     pub about: &'static str,
-    /// What it can find.
-    pub finds: &'static str,
-    /// How often it should be run.
-    pub often: &'static str,
     /// The model that checks its histories.
     pub model: &'static str,
-    /// Additional fields for the header of its histories.
-    pub header: &'static [(&'static str, i64)],
     /// The operations that the system file must describe.
     pub needs: &'static [&'static str],
-    /// Its default faults; `None` for the standard set.
-    pub faults: Option<&'static [&'static str]>,
     /// Creates its load.
     pub load: fn(&LoadOptions) -> Box<dyn Load>,
     /// Translates an operation: given the outcomes of its requests so far, returns the next request or the result.
@@ -299,7 +291,18 @@ impl Workload {
     /// Whether it tests membership changes.
     #[must_use]
     pub fn is_about_members(&self) -> bool {
-        self.faults.is_some_and(|faults| faults.contains(&"membership"))
+        *self == mix::CHURN
+    }
+
+    /// Its default faults; `None` for the standard set.
+    pub(crate) fn faults(&self) -> Option<&'static [&'static str]> {
+        self.is_about_members()
+            .then_some(&["membership", "partition-one", "kill-one"])
+    }
+
+    /// Additional fields for the header of its histories.
+    pub(crate) fn header(&self) -> &'static [(&'static str, i64)] {
+        if *self == bank::BANK { bank::HEADER } else { &[] }
     }
 }
 
@@ -557,7 +560,6 @@ mod tests {
                 workload.model
             );
             assert_eq!(Workload::named(workload.name), Some(workload));
-            assert!(!workload.finds.is_empty() && !workload.often.is_empty());
         }
         assert_eq!(Workload::named("nonsense"), None);
     }

@@ -15,13 +15,8 @@ use crate::system::Outcome;
 pub(super) static MONOTONIC: Workload = Workload {
     name: "monotonic",
     about: "numbers are incremented with cas, and read singly and together",
-    finds: "reads that go backwards, lost increments, multi-key reads that are not a snapshot, revisions out of \
-         order",
-    often: "every change to reads, leases or transactions, 30 s; nightly with clock faults",
     model: "monotonic",
-    header: &[],
     needs: &["get", "cas"],
-    faults: None,
     load: |options| Box::new(Growing::new(options)),
     speak,
 };
@@ -123,11 +118,10 @@ fn key(group: u64, place: usize) -> String {
     format!("m{group}.{place}")
 }
 
-impl Growing {
-    /// The next operation, restricted to `wanted` if that is given.
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
+impl Generator for Growing {
+    fn next(&mut self, context: Context) -> Next {
         let at = self.places.draw(&mut self.rng);
-        let reads = is_to_be("read", wanted, self.rng.random_bool(READS));
+        let reads = is_to_be("read", context.wanted, self.rng.random_bool(READS));
         let together = self.rng.random_bool(TOGETHER) && self.together;
         let place = self.rng.random_range(0..GROUP);
         if self.active[at].1 == 0 {
@@ -143,16 +137,6 @@ impl Growing {
             (false, _) => Invocation::new("inc", key(group, place), Value::Nil),
         };
         at_once(context, invocation)
-    }
-}
-
-impl Generator for Growing {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 }
 

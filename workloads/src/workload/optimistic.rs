@@ -275,7 +275,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("history.jsonl");
         let mut header = checker::history::Header::for_model(workload.model);
-        for (name, value) in workload.header {
+        for (name, value) in workload.header() {
             header.other.insert((*name).to_owned(), (*value).into());
         }
         let recorder = Recorder::create(&path, &header, None).expect("a recorder");
@@ -288,6 +288,7 @@ mod tests {
                 now: recorder.now(),
                 worker: client,
                 node: 0,
+                wanted: None,
             };
             let (invocation, mut answers) = open[client].take().unwrap_or_else(|| {
                 let Next::Invoke { invocation, .. } = load.next(context) else {

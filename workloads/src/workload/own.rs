@@ -9,13 +9,15 @@ use parking_lot::Mutex;
 
 use super::any::{AnyWorkload, interned};
 use super::{Load, Retry};
-use crate::generator::{Context, Generator, Invocation, Next, at_once};
+use crate::generator::{Context, Generator, Invocation, Next, at_once, soon};
 use crate::system::{ProgramCommand, System};
 
 /// How many operations are fetched at once.
 const BATCH: usize = 256;
 /// How many operations are generated before a run, to learn how frequent each function is.
 const SAMPLE: usize = 1000;
+/// The most operations that are discarded in search of a wanted one.
+const PASSED_OVER: usize = 1000;
 /// An audit stops looking further ahead for an operation once this many are waiting.
 const MOST_AHEAD: usize = 20_000;
 /// The part of a function's operations that is expected to succeed. The system may rightly refuse many.
@@ -162,10 +164,17 @@ impl OwnLoad {
 
 impl Generator for OwnLoad {
     fn next(&mut self, context: Context) -> Next {
-        if self.ready.is_empty() {
-            self.fetch_batch();
+        // The program knows nothing of `wanted`, so other operations are discarded.
+        for _ in 0..PASSED_OVER {
+            if self.ready.is_empty() {
+                self.fetch_batch();
+            }
+            match self.take(0) {
+                Some(it) if context.wanted.is_some_and(|f| f != it.f) => {}
+                next => return next.map_or(Next::Done, |it| at_once(context, it)),
+            }
         }
-        self.take(0).map_or(Next::Done, |it| at_once(context, it))
+        soon(context)
     }
 }
 

@@ -12,12 +12,8 @@ use crate::system::Outcome;
 pub(super) static QUEUE: Workload = Workload {
     name: "queue",
     about: "enqueue and dequeue on FIFO queues",
-    finds: "lost, duplicated or reordered elements, as when append and cas are not isolated from each other",
-    often: "nightly",
     model: "queue",
-    header: &[],
     needs: &["get", "cas", "append"],
-    faults: None,
     load,
     speak,
 };

@@ -206,11 +206,6 @@ impl Generator for Transactions {
         at_once(context, Invocation::new("txn", "", Value::List(steps)))
     }
 
-    fn next_of(&mut self, context: Context, _f: &'static str) -> Next {
-        // Every operation is a `txn`.
-        self.next(context)
-    }
-
     fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {
         if !matches!(outcome, Outcome::Fail { .. }) {
             return;

@@ -8,12 +8,8 @@ use crate::generator::Kind;
 pub(super) static REGISTER: Workload = Workload {
     name: "register",
     about: "get and set on many keys, every written value unique; also delete, if there is no cas",
-    finds: "stale reads, lost writes, resurrected values",
-    often: "every change, 10 s; works with any system",
     model: "kv",
-    header: &[],
     needs: &["get", "set"],
-    faults: None,
     load: |options| {
         let mut kinds = vec![(Kind::Plain, 2)];
         kinds.extend((options.deletes && !options.swaps).then_some((Kind::Deletable, 1)));
@@ -26,12 +22,8 @@ pub(super) static REGISTER: Workload = Workload {
 pub(super) static CAS_REGISTER: Workload = Workload {
     name: "cas-register",
     about: "get, set and cas on many keys, every written value unique",
-    finds: "everything that register finds, and non-atomic cas",
-    often: "every change, 30 s",
     model: "kv",
-    header: &[],
     needs: &["get", "set", "cas"],
-    faults: None,
     load: |options| keys(options, vec![(Kind::Register, 1)]),
     speak: plainly,
 };

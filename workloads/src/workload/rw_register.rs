@@ -7,12 +7,8 @@ use super::random_steps::{Transactions, Write, speak};
 pub(super) static RW_REGISTER: Workload = Workload {
     name: "rw-register",
     about: "transactions that overwrite several registers and read them",
-    finds: "lost updates, write skew and the other anomalies of transactions, with plain writes",
-    often: "every change to transactions; nightly",
     model: "rw-register",
-    header: &[],
     needs: &["txn"],
-    faults: None,
     load: |options| Box::new(Transactions::new(options, Write::Set)),
     speak: |invocation, answers| speak(invocation, answers, |value| value),
 };

@@ -13,12 +13,8 @@ use crate::system::{Outcome, System};
 pub(super) static SCAN: Workload = Workload {
     name: "scan",
     about: "keys are written and deleted while prefixes and ranges are scanned; in SQL, inside transactions",
-    finds: "missing, resurrected, repeated or misordered keys; scans that mix two states; phantoms; wrong results of deletes",
-    often: "every change to scans, indexes or deletes, 30 s; nightly",
     model: "scan",
-    header: &[],
     needs: &["scan", "set", "delete"],
-    faults: None,
     load: |options| Box::new(Groups::new(options, None)),
     speak,
 };
@@ -130,11 +126,7 @@ fn transaction(rng: &mut ChaCha12Rng, group: &str, writes: &mut i64) -> Invocati
 
 impl Generator for Groups {
     fn next(&mut self, context: Context) -> Next {
-        at_once(context, self.draw(None))
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        at_once(context, self.draw(Some(f)))
+        at_once(context, self.draw(context.wanted))
     }
 }
 

@@ -12,12 +12,8 @@ use crate::system::Outcome;
 pub(super) static SET: Workload = Workload {
     name: "set",
     about: "elements are added to sets, which are read periodically and at the end",
-    finds: "acknowledged writes that are permanently lost, especially after crashes and power failures",
-    often: "every change to storage or snapshots, 60 s with power failures; nightly",
     model: "set",
-    header: &[],
     needs: &["get", "append"],
-    faults: None,
     load,
     speak,
 };

@@ -10,12 +10,8 @@ use crate::system::Outcome;
 pub(super) static UNIQUE_IDS: Workload = Workload {
     name: "unique-ids",
     about: "clients ask for new ids",
-    finds: "an id that is handed out twice, as after a failover or a power failure",
-    often: "nightly",
     model: "unique-ids",
-    header: &[],
     needs: &["generate"],
-    faults: None,
     load: |_| Box::new(Ids),
     speak,
 };

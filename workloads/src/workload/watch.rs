@@ -14,13 +14,8 @@ use crate::system::{ErrorCode, Outcome};
 pub(super) static WATCH: Workload = Workload {
     name: "watch",
     about: "a few clients watch all changes and keep reconnecting, while the others write and read",
-    finds: "reordered, duplicated or missing events, especially when a watch resumes on another node or after a \
-         restart; events without a write; reads older than an event; lost writes",
-    often: "every change to watches, the log or snapshots, 30 s; nightly",
     model: "watch",
-    header: &[],
     needs: &["get", "set", "cas", "watch"],
-    faults: None,
     load: |options| Box::new(Listen::new(options)),
     speak,
 };
@@ -138,10 +133,9 @@ pub(super) fn last_revision(outcome: &Outcome) -> Option<i64> {
     revisions.max()
 }
 
-impl Listen {
-    /// The next operation, restricted to `wanted` if that is given.
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
-        let listens = is_to_be("watch", wanted, self.rng.random_bool(WATCHES));
+impl Generator for Listen {
+    fn next(&mut self, context: Context) -> Next {
+        let listens = is_to_be("watch", context.wanted, self.rng.random_bool(WATCHES));
         let stream = if listens { self.free.pop_front() } else { None };
         let invocation = match stream {
             Some(stream) => {
@@ -149,20 +143,10 @@ impl Listen {
                 self.followed.insert(context.worker, stream);
                 asked
             }
-            None if wanted == Some("watch") => return soon(context),
-            None => self.change_or_read(wanted),
+            None if context.wanted == Some("watch") => return soon(context),
+            None => self.change_or_read(context.wanted),
         };
         at_once(context, invocation)
-    }
-}
-
-impl Generator for Listen {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

@@ -17,12 +17,8 @@ use crate::system::Outcome;
 pub(super) static WATCH_DELETE: Workload = Workload {
     name: "watch-delete",
     about: "keys are written and deleted, and watches start at recent deletions",
-    finds: "missing or reordered events of deletions, especially at the revision of a compaction; resurrected keys",
-    often: "every change to watches or compaction, 30 s with a compaction action; nightly",
     model: "watch",
-    header: &[],
     needs: &["get", "set", "delete", "watch"],
-    faults: None,
     load: |options| Box::new(Churn::new(options)),
     speak,
 };
@@ -125,6 +121,10 @@ impl Churn {
 
 impl Generator for Churn {
     fn next(&mut self, context: Context) -> Next {
+        self.workers = self.workers.max(context.worker + 1);
+        if let Some(f) = context.wanted {
+            return self.draw(f).map_or(soon(context), |it| at_once(context, it));
+        }
         let mut dice: f64 = self.rng.random();
         let drawn = SHARES.iter().find(|(_, share)| {
             dice -= share;
@@ -134,11 +134,6 @@ impl Generator for Churn {
             Next::Wait { .. } => self.next_of(context, "set"),
             next => next,
         }
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.workers = self.workers.max(context.worker + 1);
-        self.draw(f).map_or(soon(context), |it| at_once(context, it))
     }
 
     fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {

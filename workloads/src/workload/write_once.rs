@@ -14,12 +14,8 @@ use crate::system::Outcome;
 pub(crate) static WRITE_ONCE: Workload = Workload {
     name: "write-once",
     about: "each key is set once, and read soon afterwards and much later",
-    finds: "lost writes that a later write would hide, stale reads, refused writes that took effect",
-    often: "every change to replication, 30 s with `--nemesis storm`",
     model: "kv",
-    header: &[],
     needs: &["get", "set"],
-    faults: None,
     load: |options| Box::new(FreshKeys::new(options)),
     speak: plainly,
 };
@@ -62,9 +58,11 @@ impl FreshKeys {
     fn value(&mut self) -> i64 {
         self.rng.random_range(SEARCHABLE)
     }
+}
 
-    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
-        let invocation = if !is_to_be("get", wanted, self.rng.random_bool(READS)) {
+impl Generator for FreshKeys {
+    fn next(&mut self, context: Context) -> Next {
+        let invocation = if !is_to_be("get", context.wanted, self.rng.random_bool(READS)) {
             let value = Value::Int(self.value());
             self.drawn += 1;
             Invocation::new("set", format!("k{}", self.drawn - 1), value)
@@ -75,16 +73,6 @@ impl FreshKeys {
             get(&self.acknowledged[place])
         };
         at_once(context, invocation)
-    }
-}
-
-impl Generator for FreshKeys {
-    fn next(&mut self, context: Context) -> Next {
-        self.draw(context, None)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        self.draw(context, Some(f))
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

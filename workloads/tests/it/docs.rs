@@ -244,7 +244,13 @@ fn every_command_in_the_docs_can_be_typed() {
 fn the_catalogue_of_workloads_is_the_codes() {
     let text = fs::read_to_string(Path::new(ROOT).join("docs/workloads.md")).expect("the page");
     let table = text.lines().skip_while(|line| !line.starts_with("| workload |"));
-    let rows: BTreeSet<&str> = table.skip(2).take_while(|line| line.starts_with('|')).collect();
+    // The columns on what a workload finds and how often to run it have no counterpart in the code.
+    let known_columns = |row: &str| match Vec::from_iter(row.split(" | "))[..] {
+        [name, about, _, _, needs] => [name, about, needs].join(" | "),
+        _ => row.to_owned(),
+    };
+    let rows = table.skip(2).take_while(|line| line.starts_with('|'));
+    let rows: BTreeSet<String> = rows.map(known_columns).collect();
     let list = workloads::cli::list::text();
     let listed = list.lines().skip_while(|line| !line.starts_with("workloads,"));
     let expected: BTreeSet<String> = listed
@@ -256,11 +262,9 @@ fn the_catalogue_of_workloads_is_the_codes() {
             let needs = workload.needs.iter().chain(requests);
             let needs: Vec<String> = needs.map(|f| format!("`{f}`")).collect();
             format!(
-                "| `{}` | {} | {} | {} | {} |",
+                "| `{}` | {} | {} |",
                 workload.name,
                 workload.about,
-                workload.finds,
-                workload.often,
                 needs.join(", ")
             )
         })
@@ -269,7 +273,7 @@ fn the_catalogue_of_workloads_is_the_codes() {
         .iter()
         .filter(|row| !rows.contains(row.as_str()))
         .collect();
-    let wrong: Vec<_> = rows.iter().filter(|row| !expected.contains(**row)).collect();
+    let wrong: Vec<_> = rows.difference(&expected).collect();
     assert!(
         missing.is_empty() && wrong.is_empty(),
         "docs/workloads.md lacks\n{missing:#?}\nand has instead\n{wrong:#?}"

@@ -568,11 +568,7 @@ impl Backend for DockerBackend {
             return Ok(seen.unwrap_or(NodeState::Running));
         }
         // The engine reports 128 plus the signal number, or the program's exit code.
-        let status = match container.exit_code {
-            // The highest signal is 64, so anything above 192 is the program's own exit code.
-            code @ 129..=192 => EndStatus::Signaled(code - 128),
-            code => EndStatus::Exited(code),
-        };
+        let status = EndStatus::of_container(container.exit_code);
         let never = container.status == "created";
         // Any status other than SIGKILL means that the node exited by itself just before the kill.
         let asked = never || (self.asked.contains(node) && status == EndStatus::Signaled(9));

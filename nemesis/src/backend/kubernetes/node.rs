@@ -99,10 +99,7 @@ impl Node {
 
     fn record_exit(&mut self, exit: &Exit, excuse: Option<&str>) -> Option<String> {
         let Some(why) = excuse else {
-            self.crash = Some(match exit.code {
-                code @ 129..=192 => EndStatus::Signaled(code - 128),
-                code => EndStatus::Exited(code),
-            });
+            self.crash = Some(EndStatus::of_container(exit.code));
             return None;
         };
         Some(format!(

@@ -11,7 +11,6 @@ mod pings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use rand::SeedableRng;
@@ -83,7 +82,7 @@ pub struct SshBackend {
     /// Each machine's fingerprint when the rules were last installed.
     marks: BTreeMap<NodeId, Mark>,
     last_check: Instant,
-    means: BTreeMap<Ability, OnceLock<Result<(), Unsupported>>>,
+    means: netfilter::Means,
 }
 
 /// A fingerprint of a machine, for detecting reboots and changes to our rules.
@@ -161,7 +160,7 @@ impl SshBackend {
             asked: BTreeSet::new(),
             marks: BTreeMap::new(),
             last_check: Instant::now(),
-            means: Ability::ALL.map(|ability| (ability, OnceLock::new())).into(),
+            means: netfilter::Means::default(),
         };
         let greeted = backend.everywhere(|_, line| line.script(ADDRESSES));
         let (mut reported, mut away) = (Vec::new(), Vec::new());
@@ -332,9 +331,9 @@ impl Backend for SshBackend {
                     "remove those addresses, or disable IPv6 on the machines",
                 ))
             }
-            Ability::Partition | Ability::Loss | Ability::Bandwidth | Ability::Links => self.means[&ability]
-                .get_or_init(|| self.try_everywhere(ability))
-                .clone(),
+            Ability::Partition | Ability::Loss | Ability::Bandwidth | Ability::Links => {
+                self.means.once(ability, || self.try_everywhere(ability))
+            }
             Ability::Damage if let Some(data) = &self.cluster.data => self.require_safe_data(data),
             Ability::Damage => Err(Unsupported::new(
                 "the nodes' data directory is not configured",

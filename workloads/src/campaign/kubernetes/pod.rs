@@ -2,7 +2,6 @@
 //! `collect`, which the command starts with `kubectl exec`, sends the outbox and empties it.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -14,7 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::archive::{Packer, unpack};
 use super::protocol::{
-    FILES, Message, Order, PARTS, PodResult, Reply, SPEC, SUBCOMMAND, Spec, VERSION, receive, send, share,
+    FILES, Message, Order, PARTS, PodResult, Reply, SPEC, Spec, VERSION, receive, send, share,
 };
 use crate::campaign::child::{Attempts, Ran};
 use crate::campaign::execute::fits;
@@ -40,23 +39,15 @@ const LATE: Duration = Duration::from_secs(10);
 const REWRITTEN: [&str; 6] = ["html", "json", "jsonl", "md", "toml", "xml"];
 const MOST_REWRITTEN_BYTES: u64 = 64 << 20;
 
-/// Runs `workloads job-pod VERSION work|collect|follow HOME`; `None` for any other command line.
-pub(crate) fn serve_job_pod(words: impl IntoIterator<Item = OsString>) -> Option<Result<u8>> {
-    let words: Vec<String> = words
-        .into_iter()
-        .map(|word| word.to_string_lossy().into_owned())
-        .collect();
-    let words: Vec<&str> = words.iter().skip(1).map(String::as_str).collect();
-    Some(match words[..] {
-        [SUBCOMMAND, VERSION, "work", home] => work(Path::new(home)),
-        [SUBCOMMAND, VERSION, mode @ ("collect" | "follow"), home] => {
-            collect(Path::new(home), mode == "follow")
-        }
-        [SUBCOMMAND, ..] => Err(anyhow::anyhow!(
+/// Runs `workloads job-pod VERSION work|collect|follow HOME`, given the words after `job-pod`.
+pub(crate) fn serve_job_pod(words: &[String]) -> Result<u8> {
+    match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        [VERSION, "work", home] => work(Path::new(home)),
+        [VERSION, mode @ ("collect" | "follow"), home] => collect(Path::new(home), mode == "follow"),
+        _ => bail!(
             "the image has another version of workloads than the command; rebuild it with ci/image --runner"
-        )),
-        _ => return None,
-    })
+        ),
+    }
 }
 
 fn work(home: &Path) -> Result<u8> {

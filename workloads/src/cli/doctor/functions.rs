@@ -8,6 +8,7 @@ use nemesis::fault::target::Target;
 use nemesis::fault::{Function, HoldPoint};
 use tokio::task::block_in_place;
 
+use super::row;
 use crate::cluster::Cluster;
 use crate::system::System;
 
@@ -40,21 +41,18 @@ pub(super) async fn watch<T>(cluster: &Cluster, requests: impl Future<Output = T
 /// suggests patterns for the functions in `ran`. Neither case fails the doctor's check, because a hunt also works
 /// without holding functions.
 pub(super) fn report(system: &System, cluster: &Cluster, ran: &BTreeSet<String>) {
+    const WHAT: &str = "functions to hold";
     let traced = block_in_place(|| cluster.nemesis.lock().traced_functions());
     let traced = traced.map(|all| Vec::from_iter(all.into_iter().map(|(function, _)| function)));
     match (&system.node.functions, traced) {
-        (Some(pattern), Ok(all)) => nemesis::say!(
-            "  ✓ {:<44} {} match `{pattern}`, and {} of them ran",
-            "functions to hold",
-            all.len(),
-            ran.len()
-        ),
-        (Some(_), Err(why)) => nemesis::say!("  ? {:<44} {why}", "functions to hold"),
+        (Some(pattern), Ok(all)) => {
+            let seen = format!("{} match `{pattern}`, and {} of them ran", all.len(), ran.len());
+            row("✓", WHAT, seen);
+        }
+        (Some(_), Err(why)) => row("?", WHAT, why),
         (None, Ok(all)) if !ran.is_empty() => {
-            nemesis::say!(
-                "  ? {:<44} to let a hunt hold threads, add one of these lines to [node]",
-                "functions to hold"
-            );
+            let advice = "to let a hunt hold threads, add one of these lines to [node]";
+            row("?", WHAT, advice);
             for (pattern, ran, all) in suggestions(&all, ran) {
                 let line = format!("functions = {pattern:?}");
                 nemesis::say!("      {line:<60} # points: {all}, of which {ran} ran");

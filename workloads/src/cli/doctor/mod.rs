@@ -264,11 +264,7 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
     findings.extend(check_state_digest(system, &client, node.client).await);
     if let Some(request) = cluster.replica_request(system) {
         let error = client.replica(system, request, node.client).await.err();
-        nemesis::say!(
-            "  {} {:<44}",
-            if error.is_some() { "!" } else { "✓" },
-            "state of the replica"
-        );
+        nemesis::say!("  {} {:<44}", mark(error.is_none()), "state of the replica");
         findings.extend(error.map(|error| Complaint::new("replica", error)));
     }
     // The programs of a built-in system are written only for a run.
@@ -276,36 +272,25 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
     if let Some(exerciser) = here.and_then(|it| Exerciser::new(system, it, members.len())) {
         let listed = exerciser.sequences(node, 0).await.err().map(|it| it.to_string());
         let error = listed.or(exerciser.dump(&client, node, (0, 1)).await.err());
-        nemesis::say!("  {} dump of [exercise]", if error.is_some() { "!" } else { "✓" });
+        nemesis::say!("  {} dump of [exercise]", mark(error.is_none()));
         findings.extend(error.map(|error| Complaint::new("exercise", error)));
     }
     functions::report(system, cluster, &functions_run);
     if cluster.outlives_run() {
-        nemesis::say!(
-            "  ? {:<44} not tried on a running cluster",
-            "requests to a paused or dead node"
-        );
+        let what = "requests to a paused or dead node";
+        row("?", what, "not tried on a running cluster");
         return Ok(findings);
     }
     let target = || Target::Named(vec![node.id.clone()]);
-    let pause = block_in_place(|| {
-        cluster
-            .nemesis
-            .lock()
-            .inject(&FaultKind::Pause { target: target() }.into(), None)
-    })?;
+    let inject = |fault: FaultKind| block_in_place(|| cluster.nemesis.lock().inject(&fault.into(), None));
+    let pause = inject(FaultKind::Pause { target: target() })?;
     let (paused, refused) = when_stopped(system, &client, node.client, true).await;
     block_in_place(|| cluster.nemesis.lock().undo(pause.id))?;
     findings.extend(paused);
     if let Some(error) = refused {
         findings.extend(program::failed_while_paused(system, &client, node.client, &error).await);
     }
-    block_in_place(|| {
-        cluster
-            .nemesis
-            .lock()
-            .inject(&FaultKind::Kill { target: target() }.into(), None)
-    })?;
+    inject(FaultKind::Kill { target: target() })?;
     findings.extend(when_stopped(system, &client, node.client, false).await.0);
     Ok(findings)
 }
@@ -386,7 +371,7 @@ async fn check_leader(
             "Check the request, and the pointer into its response",
         ),
     };
-    nemesis::say!("  {mark} {:<44} {seen}", "leader");
+    row(mark, "leader", &seen);
     if !fits(leaders.len()) {
         for (place, member) in cluster.members.iter().enumerate() {
             let (_, response) = Response::during(prober.standing(place, ELECTED)).await;
@@ -420,7 +405,7 @@ async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) 
             missing.map(|pointer| format!("{} (status {status}) has nothing at {pointer}", state.path))
         }
     };
-    let mark = if complaint.is_some() { "!" } else { "✓" };
+    let mark = mark(complaint.is_none());
     nemesis::say!("  {mark} {:<44}", "digest of the replicated state");
     complaint.map(|message| Complaint::new("state", message))
 }
@@ -440,11 +425,8 @@ pub(crate) async fn on_a_node(system: &System, client: &Client, node: SocketAddr
         if is_ok && matches!(trial.invocation.f, "set" | "delete") {
             unsettled.remove(key);
         } else if unsettled.contains(key) && (is_ok || matches!(outcome, Outcome::Mismatch { .. })) {
-            nemesis::say!(
-                "  ? {:<44} {}; not checked, because an earlier write did not succeed",
-                trial.what,
-                shown(&outcome)
-            );
+            let why = "not checked, because an earlier write did not succeed";
+            row("?", &trial.what, format!("{}; {why}", shown(&outcome)));
             continue;
         } else if !is_ok && trial.must_succeed() {
             unsettled.insert(key.clone());
@@ -459,11 +441,8 @@ pub(crate) async fn on_a_node(system: &System, client: &Client, node: SocketAddr
                 replication::read_until(system, client, node, &trial.invocation, wanted).await;
             may_settle = trial.complaint(&read).is_none();
             if may_settle {
-                nemesis::say!(
-                    "  ! {:<44} {}; {wanted} only after {waited:.1?}",
-                    trial.what,
-                    shown(&outcome)
-                );
+                let seen = format!("{}; {wanted} only after {waited:.1?}", shown(&outcome));
+                row("!", &trial.what, seen);
                 late.get_or_insert(waited);
                 continue;
             }
@@ -474,7 +453,7 @@ pub(crate) async fn on_a_node(system: &System, client: &Client, node: SocketAddr
             None if trial.is_open(&outcome) => "?",
             None => "✓",
         };
-        nemesis::say!("  {mark} {:<44} {}", trial.what, shown(&outcome));
+        row(mark, &trial.what, shown(&outcome));
         let f = trial.invocation.f;
         let hint =
             is_written_by_get(system, f).then_some("; writes are sent with GET: is a `method` missing?");
@@ -500,12 +479,8 @@ pub(crate) async fn on_a_node(system: &System, client: &Client, node: SocketAddr
 /// `set` before it.
 fn is_written_by_get(system: &System, f: &str) -> bool {
     let f = if is_read(f) { "set" } else { f };
-    let by_get = |step: &Step| {
-        let CallTemplate::Http { method, .. } = &step.call else {
-            return false;
-        };
-        *method == Method::Get
-    };
+    let by_get =
+        |step: &Step| matches!(step.call, CallTemplate::Http { method, .. } if method == Method::Get);
     let operation = system.operation.get(f);
     operation.is_some_and(|operation| operation.steps.iter().all(by_get))
 }
@@ -545,11 +520,7 @@ async fn when_stopped(
             }
             _ => "✓",
         };
-        nemesis::say!(
-            "  {mark} {:<44} {}",
-            format!("{f} on a {state} node"),
-            shown(&outcome)
-        );
+        row(mark, &format!("{f} on a {state} node"), shown(&outcome));
     }
     (findings, refused)
 }
@@ -565,4 +536,14 @@ fn shown(outcome: &Outcome) -> String {
         Outcome::Fail { error } => format!("fail: {error}"),
         Outcome::Info { error } => format!("info: {error}"),
     }
+}
+
+/// Prints one line of the examination: a mark, what was tried, and what was seen.
+fn row(mark: &str, what: &str, seen: impl std::fmt::Display) {
+    nemesis::say!("  {mark} {what:<44} {seen}");
+}
+
+/// The mark of a check that passed, or of one that did not.
+fn mark(is_ok: bool) -> &'static str {
+    if is_ok { "✓" } else { "!" }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use checker::history::Value;
 
-use super::{Complaint, ELECTED, NODE, shown};
+use super::{Complaint, ELECTED, NODE, row, shown};
 use crate::client::Client;
 use crate::cluster::{Cluster, Member};
 use crate::generator::Invocation;
@@ -112,7 +112,7 @@ pub(super) async fn examine(
             let written = client
                 .invoke(system, writer.client, &Invocation::new("set", key, value.clone()))
                 .await;
-            nemesis::say!("  · {:<44} {}", format!("set on {}", writer.id), shown(&written));
+            row("·", &format!("set on {}", writer.id), shown(&written));
             let wanted = Some(&value).filter(|_| matches!(written, Outcome::Ok { .. }));
             for reader in readers {
                 match read_back(system, client, reader, &get, wanted).await {
@@ -168,7 +168,7 @@ async fn read_back(
             _ => ("!", format!("{}, after {waited:.1?}", shown(&read))),
         };
     }
-    nemesis::say!("  {mark} {:<44} {seen}", format!("then get on {}", node.id));
+    row(mark, &format!("then get on {}", node.id), seen);
     read
 }
 

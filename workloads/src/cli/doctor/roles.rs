@@ -8,7 +8,7 @@ use nemesis::fault::node::EndStatus;
 use nemesis::{NodeState, Record};
 use tokio::task::block_in_place;
 
-use super::Complaint;
+use super::{Complaint, row};
 use crate::cluster::Cluster;
 use crate::system::System;
 
@@ -66,7 +66,7 @@ pub(super) async fn examine(system: &System, cluster: &Cluster, ready: Instant) 
             }
             None => ("✓", "keeps running".to_owned()),
         };
-        nemesis::say!("  {mark} {:<44} {seen}", format!("role {name}"));
+        row(mark, &format!("role {name}"), seen);
     }
     Ok(findings)
 }

@@ -9,7 +9,7 @@ use checker::history::{Header, History, ProcessId};
 use checker::{CheckOptions, ModelName, Verdict};
 use tokio::task::block_in_place;
 
-use super::Complaint;
+use super::{Complaint, row};
 use crate::analysis::Note;
 use crate::analysis::rule::{self, Settling};
 use crate::client::Client;
@@ -86,10 +86,7 @@ impl RuleTrial {
         let checked = block_in_place(|| self.check(is_fresh));
         let (mark, seen) = checked.unwrap_or_else(|error| ("!", nemesis::os::out::chain(&error)));
         let what = format!("{}: the rule", self.name);
-        nemesis::say!(
-            "  {mark} {what:<44} {}",
-            if mark == "!" { "see below" } else { &seen }
-        );
+        row(mark, &what, if mark == "!" { "see below" } else { &seen });
         (mark == "!").then(|| Complaint::new(&format!("workload.{}", self.name), seen))
     }
 

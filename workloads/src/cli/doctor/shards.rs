@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use checker::history::Value;
 
+use super::row;
 use crate::client::{Client, Router};
 use crate::cluster::Member;
 use crate::generator::Invocation;
@@ -27,7 +28,7 @@ pub(super) async fn client_for(system: &System, client: &Client, members: &[&Mem
             break;
         }
         if router.is_sharded() {
-            nemesis::say!("  ✓ {:<44} clients follow each key to its node", "sharded");
+            row("✓", "sharded", "clients follow each key to its node");
             return Some(client);
         }
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value as Json, json};
 
-use super::{Complaint, shown};
+use super::{Complaint, row, shown};
 use crate::client::Client;
 use crate::generator::Invocation;
 use crate::system::{Outcome, System};
@@ -62,11 +62,7 @@ pub(super) async fn examine(system: &System, client: &Client, node: SocketAddr) 
             };
             let expected = expected.map_or(Outcome::DONE, |value| Outcome::told(value.into()));
             let mark = if outcome == expected { "✓" } else { "!" };
-            nemesis::say!(
-                "  {mark} {:<44} {}",
-                format!("{}: {f}", workload.name),
-                shown(&outcome)
-            );
+            row(mark, &format!("{}: {f}", workload.name), shown(&outcome));
             if outcome != expected {
                 let (value, found, expected) = (&invocation.value, shown(&outcome), shown(&expected));
                 let message = format!(

@@ -45,13 +45,7 @@ pub(crate) fn trials(system: &System) -> Vec<Trial> {
     let has = |f: &str| system.operation.contains_key(f);
     let mut trials = Vec::new();
     let mut trial = |f: &'static str, what: &str, value: Value, expected: Expected| {
-        if has(f) {
-            trials.push(Trial {
-                what: what.to_owned(),
-                invocation: Invocation::new(f, "doctor", value),
-                expected,
-            });
-        }
+        trials.push(Trial::new(what, Invocation::new(f, "doctor", value), expected));
     };
     let pair = |old: Value, new: i64| Value::List(vec![old, Value::Int(new)]);
     let read = |n: i64| Expected::Read(Value::Int(n));
@@ -92,30 +86,19 @@ pub(crate) fn trials(system: &System) -> Vec<Trial> {
         trials.truncate(1);
     }
     if has("delete") {
-        let trial = |f, what: &str, expected| Trial {
-            what: what.to_owned(),
-            invocation: Invocation::new(f, "doctor", Value::Nil),
-            expected,
-        };
+        let trial = |f, what, expected| Trial::new(what, Invocation::new(f, "doctor", Value::Nil), expected);
         trials.push(trial("delete", "delete", Expected::Done));
         trials.push(trial("get", "get afterwards", Expected::Read(Value::Nil)));
     }
     trials.extend(others(system));
+    trials.retain(|trial| has(trial.invocation.f));
     trials
 }
 
 /// The trials of the remaining known operations, and of operations with unknown semantics.
 fn others(system: &System) -> Vec<Trial> {
     let mut trials = Vec::new();
-    let mut trial = |what: &str, invocation: Invocation, expected: Expected| {
-        if system.operation.contains_key(invocation.f) {
-            trials.push(Trial {
-                what: what.to_owned(),
-                invocation,
-                expected,
-            });
-        }
-    };
+    let mut trial = |what: &str, invocation, expected| trials.push(Trial::new(what, invocation, expected));
     if system.operation.contains_key("append") {
         for (piece, whole) in [("1,", "1,"), ("2,", "1,2,")] {
             let append = Invocation::new("append", "doctor-append", Value::from(piece));
@@ -207,16 +190,10 @@ fn others(system: &System) -> Vec<Trial> {
         trial("scan of its prefix", scan("doctorx"), Expected::Results);
         trial("scan of an empty range", scan("doctory"), Expected::Done);
     }
-    let leases = ["grant", "lock", "revoke"].into_iter();
-    trials.extend(
-        leases
-            .filter(|f| system.operation.contains_key(*f))
-            .map(|f| Trial {
-                what: format!("{f} with the value 1"),
-                invocation: Invocation::new(f, format!("doctor-{f}"), Value::Int(1)),
-                expected: Expected::Anything,
-            }),
-    );
+    for f in ["grant", "lock", "revoke"] {
+        let invocation = Invocation::new(f, format!("doctor-{f}"), Value::Int(1));
+        trial(&format!("{f} with the value 1"), invocation, Expected::Anything);
+    }
     trials
 }
 
@@ -226,6 +203,13 @@ fn ends_with_one(answer: Option<&Value>) -> bool {
 }
 
 impl Trial {
+    fn new(what: &str, invocation: Invocation, expected: Expected) -> Self {
+        Self {
+            what: what.to_owned(),
+            invocation,
+            expected,
+        }
+    }
     /// Whether the trial is inconclusive: it expects no particular outcome, and the request failed or was
     /// indeterminate.
     #[must_use]

@@ -8,7 +8,7 @@ use anyhow::Result;
 use checker::history::Nanos;
 
 use super::rule::RuleTrial;
-use super::{Complaint, shown};
+use super::{Complaint, mark, row, shown};
 use crate::client::Client;
 use crate::cluster::Member;
 use crate::config::unsupported_by;
@@ -49,11 +49,7 @@ pub(super) async fn examine(
         for (f, outcome) in best {
             let is_ok = is_success(f, &outcome);
             let what = format!("{}: {f}", workload.name());
-            nemesis::say!(
-                "  {} {what:<44} {}",
-                if is_ok { "✓" } else { "!" },
-                shown(&outcome)
-            );
+            row(mark(is_ok), &what, shown(&outcome));
             let message = format!(
                 "{what} never succeeded; the last outcome was `{}`",
                 shown(&outcome)
@@ -89,6 +85,7 @@ async fn best_outcomes<'a>(
             now: Nanos(0),
             worker: 0,
             node,
+            wanted: None,
         };
         let Next::Invoke { mut invocation, .. } = load.next(context) else {
             break;

@@ -58,8 +58,6 @@ pub(super) fn image() -> Result<(String, String)> {
     Ok((image, id))
 }
 
-impl Cluster {}
-
 /// Starts private copies of a compose project.
 pub(super) struct ComposeProvisioner {
     project: Project,

@@ -12,7 +12,7 @@ use crate::system::problem::Problem;
 use crate::system::role::Role;
 use crate::system::rules::Rule;
 use crate::system::template::Template;
-use crate::system::{DriverKind, MemberCall, MemberRequest, Operation, System};
+use crate::system::{DriverKind, MemberCall, MemberRequest, Operation, System, is_plain_name};
 
 /// Names of the placeholders in an action. They describe the node that it targets.
 const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
@@ -103,13 +103,6 @@ fn one_process(section: &str) -> Problem {
     Problem::new(section, "", message)
 }
 
-fn is_plain(name: &str) -> bool {
-    !name.is_empty()
-        && name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
-}
-
 /// Whether it is `n1`, `n2`, ...
 fn is_node(name: &str) -> bool {
     name.strip_prefix('n')
@@ -121,7 +114,7 @@ fn check_role(system: &System, section: &str, name: &str, role: &Role) -> Result
     let is_target = !matches!(name.parse::<Target>(), Ok(Target::Named(_)));
     if system.driver == DriverKind::StdinJson {
         Err(one_process(section))
-    } else if !is_plain(name) {
+    } else if !is_plain_name(name) {
         refuse("", "a role's name may contain only letters, digits, - and _")
     } else if is_node(name)
         || is_target
@@ -183,7 +176,7 @@ fn check_fault(
 ) -> Result<(), Problem> {
     let section = format!("fault.{name}");
     let refuse = |needle: &str, message: &str| Err(Problem::new(&section, needle, message));
-    if !is_plain(name) {
+    if !is_plain_name(name) {
         return refuse("", "a fault's name may contain only letters, digits, - and _");
     }
     if is_built_in(name) {
@@ -258,16 +251,8 @@ fn check_upgrades(system: &System, params: &[&str]) -> Result<(), Problem> {
 /// Rejects a pointer to a header where there are no headers: in a native response, a streamed change or a part of a
 /// transaction.
 fn check_headers(system: &System) -> Result<(), Problem> {
-    let of_variants = system.variant.iter().flat_map(|(variant, it)| {
-        let operations = it.operation.iter();
-        operations.map(move |(name, it)| (format!("variant.{variant}.operation.{name}"), it))
-    });
-    let own = system
-        .operation
-        .iter()
-        .map(|(name, it)| (format!("operation.{name}"), it));
     let setup = system.setup.iter().map(|it| ("setup".to_owned(), it));
-    for (section, operation) in own.chain(of_variants).chain(setup) {
+    for (section, operation) in system.operation_tables().chain(setup) {
         let streams = operation.steps.iter().filter_map(|step| step.stream.as_ref());
         let in_streams = streams.flat_map(|it| [&it.changes, &it.rev, &it.key, &it.value]);
         let rules = operation.steps.iter().flat_map(|step| &step.rules);

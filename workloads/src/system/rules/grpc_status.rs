@@ -40,9 +40,9 @@ impl Answer {
 }
 
 /// The `status` of a rule: a pattern of HTTP statuses, or the name of a gRPC status.
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "toml::Value")]
-pub(super) struct Status {
+pub(in crate::system) struct Status {
     pub(super) pattern: StatusPattern,
     /// The code of a gRPC status other than OK.
     error: Option<usize>,

@@ -25,7 +25,7 @@ use crate::system::vary::Vary;
 use crate::system::workloads::WorkloadProgram;
 use crate::system::{
     Clients, DriverKind, Durability, DurationRange, LeaderProbe, Login, Operation, Ready, StateProbe, System,
-    Values, Variant, requests,
+    Values, Variant,
 };
 
 /// The param that holds the name of the model that a run is checked against, in a file that sets `consistency`.
@@ -171,7 +171,7 @@ pub(in crate::system) struct RawSystem {
     workload: BTreeMap<String, WorkloadProgram>,
     ready: Option<Ready>,
     setup: Option<Operation>,
-    #[serde(default, deserialize_with = "requests::read")]
+    #[serde(default)]
     requests: nemesis::backend::admin::Requests,
     leader: Option<LeaderProbe>,
     state: Option<StateProbe>,

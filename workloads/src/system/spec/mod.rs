@@ -33,8 +33,7 @@ impl System {
         let spec = match shipped::text(base) {
             Some(text) => Self::parse(text, &shipped::path(base))?,
             None if !base.contains(['/', '.']) => {
-                let message = shipped::unknown(base);
-                return Err(SystemError::Variant { message });
+                return Err(SystemError(shipped::unknown(base)));
             }
             None => Self::open(Path::new(base))?,
         };
@@ -46,10 +45,9 @@ impl System {
 
     /// Reads and checks the system file at `path`. An error names the file, the line and what was probably meant.
     pub(crate) fn open(path: &Path) -> Result<Self, SystemError> {
-        let text = std::fs::read_to_string(path).map_err(|source| SystemError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
+        let advice = "give the path of a system file, or a built-in name from `workloads list`";
+        let unreadable = |error| SystemError(format!("{}: {error}; {advice}", path.display()));
+        let text = std::fs::read_to_string(path).map_err(unreadable)?;
         // Do this first, because a syntax error quotes its line.
         secrets::all().declare(&text, &path.with_file_name(""));
         secrets::declare_arguments();
@@ -191,6 +189,18 @@ impl System {
                 .client
                 .as_ref()
                 .is_some_and(|client| client.lists(call.function()))
+    }
+
+    /// The operations of the system, and then those of its variants, each with the name of its table.
+    pub(super) fn operation_tables(&self) -> impl Iterator<Item = (String, &super::Operation)> {
+        let own = self
+            .operation
+            .iter()
+            .map(|(name, it)| (format!("operation.{name}"), it));
+        own.chain(self.variant.iter().flat_map(|(variant, change)| {
+            let named = move |(name, it)| (format!("variant.{variant}.operation.{name}"), it);
+            change.operation.iter().map(named)
+        }))
     }
 
     /// Whether the file has a way to add and to remove members.

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use super::shaped::{Shaped, operation};
-use crate::generator::{AnyGenerator, Only, Reserve, Shared};
+use crate::generator::Shared;
 use crate::workload::Load;
 
 /// A number of clients dedicated to one operation.
@@ -65,15 +65,8 @@ pub(crate) fn reserve(
     let shares = shares.collect();
     let load = Shared::new(load);
     // Nest from last to first: each layer passes the clients that it does not reserve to the next.
-    let mut generator: AnyGenerator = Box::new(load.clone());
-    let mut up_to = taken;
-    for (clients, f) in parts.iter().rev() {
-        let only = Box::new(Only::new(load.clone(), f));
-        generator = Box::new(Reserve::new(up_to, only, generator));
-        up_to -= clients;
-    }
     Ok(Box::new(Shaped {
-        generator,
+        generator: Box::new(load.clone()),
         load,
         shares,
         reserved: parts,

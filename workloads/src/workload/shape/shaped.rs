@@ -30,13 +30,10 @@ impl Shaped {
 
 impl Generator for Shaped {
     fn next(&mut self, context: Context) -> Next {
-        self.generator.next(context)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        match self.duty(context.worker) {
-            Some(duty) if duty != f => soon(context),
-            _ => self.load.next_of(context, f),
+        match (self.duty(context.worker), context.wanted) {
+            (None, None) => self.generator.next(context),
+            (Some(duty), Some(f)) if duty != f => soon(context),
+            (Some(f), _) | (_, Some(f)) => self.load.next_of(context, f),
         }
     }
 
@@ -55,7 +52,7 @@ impl Load for Shaped {
     }
 
     fn final_reads(&self, node: usize) -> Vec<Invocation> {
-        self.load.look().final_reads(node)
+        self.load.lock().final_reads(node)
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
@@ -64,7 +61,7 @@ impl Load for Shaped {
 
     fn parts(&self) -> Vec<(&'static str, &'static str, f64)> {
         // Changing the operations' shares also changes the mix of keys, so the load's parts no longer apply.
-        let load = self.load.look();
+        let load = self.load.lock();
         match load.shares() == self.shares {
             true => load.parts(),
             false => Vec::new(),

@@ -48,8 +48,11 @@ impl Revalued {
             Values::UpTo(largest) => 1 + self.written % largest,
         }
     }
+}
 
-    fn replace(&mut self, mut next: Next) -> Next {
+impl Generator for Revalued {
+    fn next(&mut self, context: Context) -> Next {
+        let mut next = self.load.next(context);
         if let Next::Invoke { invocation, .. } = &mut next {
             match (invocation.f, &mut invocation.value) {
                 ("set" | "add", value) => *value = Value::Int(self.value()),
@@ -59,18 +62,6 @@ impl Revalued {
             }
         }
         next
-    }
-}
-
-impl Generator for Revalued {
-    fn next(&mut self, context: Context) -> Next {
-        let next = self.load.next(context);
-        self.replace(next)
-    }
-
-    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        let next = self.load.next_of(context, f);
-        self.replace(next)
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {

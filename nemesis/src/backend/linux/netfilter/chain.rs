@@ -105,7 +105,7 @@ pub(super) fn lay(
 }
 
 /// The packet counts by sender since the rules were installed.
-pub(super) fn counts(shell: &impl Shell) -> std::io::Result<BTreeMap<Ipv4Addr, Count>> {
+pub(crate) fn counts(shell: &impl Shell) -> std::io::Result<BTreeMap<Ipv4Addr, Count>> {
     let saved = shell.run(&["iptables-save", "-c", "-t", "filter"], None)?;
     Ok(parse_counts(&saved))
 }

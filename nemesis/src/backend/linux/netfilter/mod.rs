@@ -13,7 +13,8 @@ use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
+
+use parking_lot::Mutex;
 
 use crate::backend::Unsupported;
 use crate::fault::Ability;
@@ -22,7 +23,7 @@ use crate::fault::node::NodeId;
 use crate::fault::probe::LinkProbe;
 use crate::os::namespace::Namespace;
 
-pub(crate) use chain::{CHAIN, Count, Counting};
+pub(crate) use chain::{CHAIN, Count, Counting, counts};
 pub(crate) use queues::ROOT;
 
 /// Runs administrative commands in a node's network namespace.
@@ -111,15 +112,10 @@ pub(crate) fn count_in(
     Ok(())
 }
 
-/// A node's packet counts by sender since its rules were installed.
-pub(crate) fn counts(shell: &impl Shell) -> std::io::Result<BTreeMap<Ipv4Addr, Count>> {
-    chain::counts(shell)
-}
-
 /// The link faults that the local kernel supports, detected by trying them in a temporary network namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Means {
-    tried: [OnceLock<Result<(), Unsupported>>; 4],
+    tried: Mutex<BTreeMap<Ability, Result<(), Unsupported>>>,
 }
 
 impl Means {
@@ -128,15 +124,16 @@ impl Means {
     /// # Errors
     /// The reason why it does not, with a fix.
     pub(crate) fn can(&self, ability: Ability) -> Result<(), Unsupported> {
-        let place = match ability {
-            Ability::Partition => 0,
-            Ability::Loss => 1,
-            Ability::Bandwidth => 2,
-            _ => 3,
-        };
-        self.tried[place]
-            .get_or_init(|| in_spare_network(|| try_out(&Here, ability)))
-            .clone()
+        self.once(ability, || in_spare_network(|| try_out(&Here, ability)))
+    }
+
+    /// The result of `trial`, which runs only the first time that `ability` is asked for.
+    pub(crate) fn once(
+        &self,
+        ability: Ability,
+        trial: impl FnOnce() -> Result<(), Unsupported>,
+    ) -> Result<(), Unsupported> {
+        self.tried.lock().entry(ability).or_insert_with(trial).clone()
     }
 }
 
@@ -289,7 +286,6 @@ fn keep_capabilities() -> std::io::Result<()> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use parking_lot::Mutex;
 
     use super::*;
 
