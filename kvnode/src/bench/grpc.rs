@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::SendRequest;
 use hyper::header::{CONTENT_TYPE, HeaderValue, TE};
 use hyper::{Request, Uri};
+use prost::encoding::{WireType, encode_key, encode_varint};
 
 use crate::env::net;
 
@@ -85,13 +86,8 @@ impl Grpc {
 fn message(fields: &[&str]) -> Bytes {
     let mut body = BytesMut::new();
     for (number, field) in fields.iter().enumerate() {
-        body.put_u8(((number + 1) << 3) as u8 | 2);
-        let mut length = field.len();
-        while length >= 0x80 {
-            body.put_u8(length as u8 | 0x80);
-            length >>= 7;
-        }
-        body.put_u8(length as u8);
+        encode_key(number as u32 + 1, WireType::LengthDelimited, &mut body);
+        encode_varint(field.len() as u64, &mut body);
         body.put_slice(field.as_bytes());
     }
     let mut framed = BytesMut::with_capacity(5 + body.len());

@@ -156,13 +156,14 @@ impl Client {
         vote: Vote,
         snapshot: &Snapshot,
     ) -> io::Result<SnapshotResponse<TypeConfig>> {
-        let mut file = SnapshotChunks::open(&snapshot.snapshot).await?;
+        let path = snapshot.snapshot.path.clone();
+        let file = Arc::new(off_worker(move || fs::open_to_the_end(&path)).await?);
         let begin = Request::SnapshotBegin {
             vote,
             meta: snapshot.meta.clone(),
         };
         self.line.call(&begin, SNAPSHOT_PART).await?;
-        while let Some(chunk) = file.next().await? {
+        while let Some(chunk) = next_chunk(file.clone()).await? {
             self.line
                 .call(&Request::SnapshotBytes(chunk), SNAPSHOT_PART)
                 .await?;
@@ -268,26 +269,12 @@ fn vote_response(reply: Reply) -> Option<VoteResponse<TypeConfig>> {
     }
 }
 
-/// Reads a snapshot's file piece by piece, off the worker thread.
-struct SnapshotChunks {
-    file: Arc<fs::File>,
-}
-
-impl SnapshotChunks {
-    async fn open(snapshot: &SnapshotFile) -> io::Result<SnapshotChunks> {
-        let path = snapshot.path.clone();
-        let file = off_worker(move || fs::open_to_the_end(&path)).await?;
-        Ok(SnapshotChunks { file: Arc::new(file) })
-    }
-
-    async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let file = self.file.clone();
-        let chunk = off_worker(move || {
-            let mut chunk = Vec::with_capacity(SNAPSHOT_CHUNK);
-            io::Read::read_to_end(&mut io::Read::take(&*file, SNAPSHOT_CHUNK as u64), &mut chunk)?;
-            Ok(chunk)
-        })
-        .await?;
-        Ok(if chunk.is_empty() { None } else { Some(chunk) })
-    }
+/// Reads the next piece of a snapshot's file, off the worker thread; `None` at its end.
+async fn next_chunk(file: Arc<fs::File>) -> io::Result<Option<Vec<u8>>> {
+    off_worker(move || {
+        let mut chunk = Vec::with_capacity(SNAPSHOT_CHUNK);
+        io::Read::read_to_end(&mut io::Read::take(&*file, SNAPSHOT_CHUNK as u64), &mut chunk)?;
+        Ok((!chunk.is_empty()).then_some(chunk))
+    })
+    .await
 }

@@ -75,11 +75,6 @@ impl Server {
     pub fn is_busy(&self) -> bool {
         Arc::strong_count(&self.callers) > 1
     }
-
-    /// The socket's path.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
 }
 
 impl Drop for Server {

@@ -155,11 +155,6 @@ impl Trigger {
         Target::Named(vec![Trigger::node_id()])
     }
 
-    /// All nodes except the one that caused the event.
-    pub fn others() -> Target {
-        Target::Named(vec![NodeId::unchecked(OTHERS.to_owned())])
-    }
-
     /// The nodes whose kill provokes the event, for events that do not occur in a healthy cluster.
     pub fn provoked_by(&self) -> Option<Target> {
         match self.event {

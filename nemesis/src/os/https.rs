@@ -33,24 +33,6 @@ impl Identity {
             key: folder.join(&self.key),
         }
     }
-
-    /// Reads both files into an identity for reqwest.
-    ///
-    /// # Errors
-    /// If a file cannot be read, or they do not hold a certificate and a key. The error names the files.
-    pub fn read(&self) -> io::Result<reqwest::Identity> {
-        let part = |path: &Path| {
-            std::fs::read(path)
-                .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
-        };
-        let both = [part(&self.key)?, b"\n".to_vec(), part(&self.certificate)?].concat();
-        reqwest::Identity::from_pem(&both).map_err(|error| {
-            let (certificate, key) = (self.certificate.display(), self.key.display());
-            let problem =
-                format!("{certificate} and {key} are not a PEM certificate and its private key: {error}");
-            io::Error::new(io::ErrorKind::InvalidData, problem)
-        })
-    }
 }
 
 /// The TLS settings of an HTTP client; see [`tls_config`].

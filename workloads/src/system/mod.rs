@@ -419,8 +419,8 @@ impl System {
     }
 
     /// Classifies an answer to the only request of the operation named `f`.
-    #[must_use]
-    pub fn classify(&self, f: &str, answer: &Answer) -> Outcome {
+    #[cfg(test)]
+    pub(crate) fn classify(&self, f: &str, answer: &Answer) -> Outcome {
         let steps = self.operation.get(f).map_or(&[][..], |op| &op.steps[..]);
         let ruled = steps
             .last()

@@ -56,16 +56,11 @@ pub struct PodState {
 #[derive(Debug)]
 struct Threads(Arc<Shared>, Mutex<Vec<JoinHandle<()>>>);
 
-impl Threads {
-    fn join(&self) {
+impl Drop for Threads {
+    /// Ends the agents, which undo what is still active, and waits for that.
+    fn drop(&mut self) {
         self.0.is_closed.store(true, Ordering::Relaxed);
         self.1.lock().drain(..).for_each(|thread| drop(thread.join()));
-    }
-}
-
-impl Drop for Threads {
-    fn drop(&mut self) {
-        self.join();
     }
 }
 
@@ -158,7 +153,7 @@ impl Pods {
         self.shared.nodes.lock().iter().map(state).collect()
     }
 
-    /// Writes a node's log to `log`, across restarts and replacements, until [`Pods::close`].
+    /// Writes a node's log to `log`, across restarts and replacements, until the last clone is dropped.
     pub fn follow_log(&self, node: &NodeId, mut log: impl io::Write + Send + 'static) {
         let (Ok(index), shared) = (self.index(node), self.shared.clone()) else {
             return;
@@ -222,11 +217,6 @@ impl Pods {
     /// Stops waiting for Kubernetes to bring nodes back, now and later: the user wants to exit.
     pub fn interrupt(&self) {
         self.is_interrupted.store(true, Ordering::Relaxed);
-    }
-
-    /// Ends the agents, which undo what is still active, and waits for that. Dropping the last clone does the same.
-    pub fn close(&self) {
-        self.threads.join();
     }
 
     fn index(&self, node: &NodeId) -> Result<usize, BackendError> {
