@@ -450,7 +450,10 @@ mod tests {
         let late = r#"{"seed":1,"length":"5s","steps":[
             {"at":"4s","fault":{"fault":"kill","target":"one"},"lasting":"2s","recovery":"0s"}]}"#;
         refused(FaultPlan::from_json(late), "step 1 of the plan:");
-        refused(FaultPlan::make(0, &options(&["kill"], 0, 1)), "no fault fits");
+        refused(
+            FaultPlan::make(0, &options(&["kill"], 0, 1)),
+            "the fault duration or the recovery time",
+        );
         let none = FaultPlanOptions::for_length(Duration::from_secs(60), Vec::new());
         refused(FaultPlan::make(0, &none), "a plan requires");
         let hollow = FaultPlanOptions::for_length(Duration::from_secs(60), vec![Vec::new()]);

@@ -60,6 +60,7 @@ pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
 pub(crate) use login::{Login, Secret};
 pub(crate) use member::Member;
 pub(crate) use membership::{MemberCall, MemberRequest};
+pub(crate) use names::is_plain_name;
 pub(crate) use node::startup::ARGS;
 pub(crate) use node::{Node, Ready, StateProbe};
 pub(crate) use operation::{Body, Call, CallTemplate, LeaderProbe, Method, Operation, Rpc, Step};
@@ -79,7 +80,7 @@ pub(crate) use stream::Change;
 pub(crate) use stream::Stream;
 pub(crate) use template::{Bindings, JsonTemplate, Template};
 pub(crate) use tls::Tls;
-pub(crate) use workloads::{ProgramCommand, is_plain_name};
+pub(crate) use workloads::ProgramCommand;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

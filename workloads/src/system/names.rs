@@ -1,4 +1,4 @@
-//! The names of the operations whose meaning Ordeal defines.
+//! The names of the operations whose meaning Ordeal defines, and the rule for names that a user chooses.
 
 /// The operations that workloads ask for.
 pub(super) const OPERATIONS: &[&str] = &[
@@ -30,4 +30,12 @@ pub(super) fn is_built_in(name: &str) -> bool {
     [OPERATIONS, NATIVE_OPERATIONS, &["setup", "replica"]]
         .iter()
         .any(|names| names.contains(&name))
+}
+
+/// Whether a system, a workload, a role or a fault may have this name, which also names folders.
+pub(crate) fn is_plain_name(name: &str) -> bool {
+    !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }

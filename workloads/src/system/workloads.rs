@@ -9,6 +9,7 @@ use checker::program::{Program, ProgramError};
 use nemesis::Span;
 use serde::{Deserialize, Serialize};
 
+use super::names::is_plain_name;
 use super::problem::Problem;
 use super::{Bindings, System, Template, check};
 
@@ -86,14 +87,6 @@ impl WorkloadProgram {
             dir: dir.to_owned(),
         }
     }
-}
-
-/// Whether a system, a workload, a role or a fault may have this name, which also names folders.
-pub(crate) fn is_plain_name(name: &str) -> bool {
-    !name.is_empty()
-        && name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
 impl ProgramCommand {
