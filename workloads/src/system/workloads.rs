@@ -9,6 +9,7 @@ use checker::program::{Program, ProgramError};
 use nemesis::Span;
 use serde::{Deserialize, Serialize};
 
+use super::names::is_plain_name;
 use super::problem::Problem;
 use super::{Bindings, System, Template, check};
 
@@ -53,7 +54,7 @@ pub(crate) struct ProgramCommand {
 impl WorkloadProgram {
     pub(super) fn check(&self, name: &str, system: &System) -> Result<(), Problem> {
         let section = format!("workload.{name}");
-        if !is_workload_name(name) {
+        if !is_plain_name(name) {
             let message = "the name of a workload may contain only letters, digits, - and _";
             return Err(Problem::new(section, "", message));
         }
@@ -86,14 +87,6 @@ impl WorkloadProgram {
             dir: dir.to_owned(),
         }
     }
-}
-
-/// Whether a workload may have this name, which also names folders.
-pub(crate) fn is_workload_name(name: &str) -> bool {
-    !name.is_empty()
-        && name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
 impl ProgramCommand {
