@@ -342,9 +342,11 @@ fn trace<'a>(
         _ => sightings.last(),
     };
     let confirmation = misses.last().filter(|_| fate == Fate::Diverged);
-    let older = earliest.sources.iter().chain(&decisive.sources);
     let mut witnesses = vec![write, earliest.operation, decisive.operation];
-    witnesses.extend((older.filter(|_| !key.is_collection)).map(|source| key.writes[*source].operation));
+    if !key.is_collection {
+        let older = earliest.sources.iter().chain(&decisive.sources);
+        witnesses.extend(older.map(|source| key.writes[*source].operation));
+    }
     witnesses.extend(
         sighting
             .into_iter()
