@@ -522,7 +522,7 @@ fn the_backup_interval_takes_units_from_flag_variable_and_file() {
     }
     let error = failed(&in_file("\"soon\""), 254);
     assert!(
-        error.contains("kvnode.toml:1: backup_every_s: 'soon' is not a duration"),
+        error.contains("kvnode.toml:1: backup_every_s: \"soon\" is not a duration"),
         "{error}"
     );
 }
