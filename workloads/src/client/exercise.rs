@@ -212,7 +212,7 @@ impl Exerciser {
         ))
     }
 
-    /// What `member` shows of the keys that start with `prefix`, which must be those of a round's only sequence.
+    /// What `member` shows of the keys that start with `prefix`, which must be those of a sequence.
     pub(crate) async fn dump_sequence(
         &self,
         client: &Client,
@@ -220,7 +220,9 @@ impl Exerciser {
         prefix: &str,
     ) -> Result<Value, String> {
         let owner = Owner::of(prefix).ok_or_else(|| format!("{prefix} names no sequence"))?;
-        let (mut dump, _) = self.dump(client, member, (owner.round, 1)).await?;
+        let (mut dump, _) = self
+            .dump(client, member, (owner.round, owner.sequence + 1))
+            .await?;
         dump.position.take();
         dump.entries.retain(|path, _| Owner::of(path) == Some(owner));
         Ok(Value::from(dump.since(&Dump::default())))

@@ -179,7 +179,7 @@ impl Cause {
         let cause = Self::new(timeline, disks, state, None);
         let subjects = Vec::from_iter(cause.files.iter().map(|file| subject(timeline, file)));
         let loss = match &subjects[..] {
-            [] => "nothing".to_owned(),
+            [] => "no unsynced change".to_owned(),
             subjects if subjects.len() < cause.state.len() => {
                 format!("what is unsynced of {} and more", subjects.join(", "))
             }

@@ -24,7 +24,9 @@ use crate::client::exercise::Exerciser;
 use crate::cluster::{Provisioner, StartPlan, programs_folder};
 use crate::config::Settings;
 use crate::config::schedule::Schedule;
+use crate::generator::Invocation;
 use crate::record::folder::RunDir;
+use crate::system::Outcome;
 use crate::workload::{AnyWorkload, Load};
 
 /// How often a running script is checked for a reason to end it.
@@ -123,6 +125,19 @@ impl Player<'_> {
         let dump =
             |member| (self.runtime).block_on(exerciser.dump_sequence(&self.workers.client, member, prefix));
         self.run.cluster.serving().iter().map(dump).collect()
+    }
+
+    /// Sends `request` to one node after another, until one accepts it. The history does not have it.
+    pub(crate) fn is_accepted(&self, request: &Invocation) -> bool {
+        let Workers {
+            client,
+            system,
+            nodes,
+            ..
+        } = &self.workers;
+        let mut outcomes =
+            (nodes.iter()).map(|(_, node)| self.runtime.block_on(client.invoke(system, *node, request)));
+        outcomes.any(|it| matches!(it, Outcome::Ok { .. }))
     }
 
     pub(crate) fn lab(&self) -> Result<Lab> {

@@ -161,3 +161,17 @@ fn exercise_checks_the_dump_of_each_node_in_a_cluster() {
     let folder = &results(dir)["findings"][0]["folder"];
     expect(dir, &format!("crash --replay {}", folder.as_str().unwrap()), 1);
 }
+
+#[test]
+#[ignore = "needs FUSE"]
+fn exercise_does_not_pass_if_a_replica_differs_after_the_recording() {
+    let dir = folder();
+    let dir = dir.path();
+    let status = "        if path == \"/status\":\n";
+    let dump = "        if path == '/dump':
+            self.respond(200, {key: 'wrong' if self.raft.me == '3' else it for key, it in self.raft.data.items()})
+        elif path == '/status':\n";
+    let line = crash(dir, &format!("{SYSTEM}{EXERCISE}"), (status, dump));
+    let out = expect(dir, &format!("{line} --workload exercise --scenario brief"), 2);
+    assert!(out.contains("at one node and \"wrong\" at another"), "{out}");
+}

@@ -143,7 +143,7 @@ impl<'a> ClusterExplorer<'a> {
                 "not tested, because that needs `get` and `set` or a workload of your own: the data",
             ),
             (
-                config.system.replica.is_none() && config.system.state.is_none(),
+                config.system.replica.is_none() && config.system.state.is_none() && !self.record.has_dumps,
                 "not tested, because that needs [replica] or [state]: whether the replicas agree",
             ),
             (
@@ -383,6 +383,10 @@ impl<'a> ClusterExplorer<'a> {
             ..
         } = std::mem::take(&mut *self.progress.lock());
         self.order.save(dir.path(), &checked)?;
+        if !explored.unconfirmed.is_empty() && self.record.has_dumps {
+            let advice = "if a node's dump may lag behind its responses, set `settle` of [exercise] to the longest lag";
+            explored.notes.push(advice.to_owned());
+        }
         let missed = self.record.episodes.iter().find_map(|it| {
             Some(format!(
                 "the situation `{}` ended early, at {}",
@@ -390,7 +394,7 @@ impl<'a> ClusterExplorer<'a> {
                 it.failure.as_ref()?
             ))
         });
-        explored.doubt = explored.doubt.take().or(missed);
+        explored.doubt = self.record.doubt.clone().or(explored.doubt.take()).or(missed);
         explored.lacked_time = (self.record.unfinished.as_ref())
             .map(|it| format!("there was no time to finish the situation `{it}`; increase --budget"));
         if let Some(((_, Some((_, words))), _)) = refuted.iter().max_by_key(|(_, count)| **count) {

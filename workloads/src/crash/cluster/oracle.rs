@@ -108,6 +108,11 @@ impl<'a> Oracle<'a> {
         }
     }
 
+    /// How much longer a dump may lag.
+    pub(super) fn settle(&self) -> Duration {
+        sequences::settle(self.config) * u32::from(self.exerciser.is_some())
+    }
+
     /// Prepares for a cluster that has crashed after `lines`.
     pub(super) fn expect(&mut self, lines: &[u8]) -> Result<()> {
         (self.history, self.has_written) = (lines.to_vec(), false);

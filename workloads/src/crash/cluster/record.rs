@@ -54,6 +54,10 @@ pub(super) struct ClusterRecord {
     pub(super) episodes: Vec<Episode>,
     /// The first situation for which there was too little time.
     pub(super) unfinished: Option<String>,
+    /// Why the expected data cannot justify a pass.
+    pub(super) doubt: Option<String>,
+    /// Whether the data is checked with the dumps of `exercise`.
+    pub(super) has_dumps: bool,
     /// A moment without load or faults, after the first episode.
     pub(super) quiet: Instant,
     pub(super) end: Instant,
@@ -136,10 +140,9 @@ impl Recorder<'_> {
             session.load.notes.extend_from_slice(&self.setup.skipped);
             let (end, traces) = (Instant::now(), take_traces(session.player)?);
             let (config, mut history) = (&self.setup.config, std::fs::read(dir.join(RUNNING_HISTORY))?);
+            let mut doubt = None;
             if config.workload == AnyWorkload::Sequences && session.load.failure.is_none() {
-                let settle = config.system.exercise.as_ref().and_then(|it| it.settle);
-                std::thread::sleep(settle.map_or(Duration::ZERO, |it| it.0));
-                history = expectations(session.player, &history)?;
+                (history, doubt) = expectations(session.player, config, &history)?;
             }
             let digests = |dirs: &[Image]| Vec::from_iter(dirs.iter().map(Image::digest));
             Ok(ClusterRecord {
@@ -148,6 +151,8 @@ impl Recorder<'_> {
                 recording: Recording::new(traces, dirs, session.load)?,
                 episodes: session.episodes,
                 unfinished: session.unfinished,
+                doubt,
+                has_dumps: config.workload == AnyWorkload::Sequences,
                 quiet,
                 end,
                 history,

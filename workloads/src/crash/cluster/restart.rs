@@ -153,10 +153,17 @@ impl<'a> Restarter<'a> {
         let (began, members) = (Instant::now(), self.members(present, &state.scene));
         // How long the nodes may fail to serve, may return wrong data, and may exit for lack of their peers.
         let (limit, grace, gathering) = match patience {
-            Patience::Brief => (state.limit(), self.oracle.grace(state.limit()) / 4, state.startup),
+            Patience::Brief => {
+                let grace = self.oracle.grace(state.limit()) / 4 + self.oracle.settle();
+                (state.limit(), grace, state.startup)
+            }
             Patience::Full => {
                 let limit = self.config.least_recovery_limit().max(state.limit());
-                (limit, self.oracle.grace(limit), state.limit())
+                (
+                    limit,
+                    self.oracle.grace(limit) + self.oracle.settle(),
+                    state.limit(),
+                )
             }
         };
         let (mut exits, mut wrong_since) = (vec![0; self.cluster.nodes()], None);

@@ -117,6 +117,7 @@ impl Setup {
         };
         let mut spec = RunSpec {
             cluster_name: Some(ClusterName::Lab),
+            system_name: args.system.clone().unwrap_or_else(|| system.name.clone()),
             keep_going: true,
             time_limit: Duration::from_secs(3600),
             open_ended: false,
