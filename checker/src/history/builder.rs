@@ -448,13 +448,16 @@ impl Builder {
         let key = self.history.keys[id.0 as usize];
         let invoked: &str = &self.history.functions[usize::from(record.f)];
         if !same(invoked, event.f) {
-            let flaw = Flaw::completes_another(self.history.operation(id), "function", event.f, invoked);
+            let flaw = self
+                .history
+                .operation(id)
+                .completes_another("function", event.f, invoked);
             return Err(self.malformed(event.line, flaw));
         }
         if event.key != Word::ABSENT && event.key != key {
             let (operation, found) = (self.history.operation(id), self.history.pool.value(event.key));
             let invoked = operation.key().map_or("(none)".to_owned(), |key| key.to_string());
-            let flaw = Flaw::completes_another(operation, "key", found, invoked);
+            let flaw = operation.completes_another("key", found, invoked);
             return Err(self.malformed(event.line, flaw));
         }
         Ok(())

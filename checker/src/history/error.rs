@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::Operation;
 use super::abridge::abridged;
 
 /// Why a history could not be read. It displays as one line with the location and the problem.
@@ -142,22 +141,6 @@ pub enum Flaw {
 }
 
 impl Flaw {
-    /// The completion of `operation` differs from its invocation in `what`.
-    pub(super) fn completes_another(
-        operation: Operation<'_>,
-        what: &'static str,
-        found: impl ToString,
-        invoked: impl ToString,
-    ) -> Flaw {
-        Flaw::CompletesAnother {
-            process: operation.process().0,
-            what,
-            found: found.to_string(),
-            invoked: invoked.to_string(),
-            open_line: operation.line(),
-        }
-    }
-
     /// A field is missing, which suggests that the history has a shape that the checker does not read.
     pub(crate) fn other_shape(problem: impl fmt::Display) -> Flaw {
         Flaw::Field(format!("{problem}; {RECIPE}"))

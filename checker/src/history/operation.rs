@@ -236,6 +236,22 @@ impl<'a> Operation<'a> {
         self.history.malformed(self.id, flaw)
     }
 
+    /// The flaw of a completion that differs from this invocation in `what`.
+    pub(super) fn completes_another(
+        self,
+        what: &'static str,
+        found: impl ToString,
+        invoked: impl ToString,
+    ) -> Flaw {
+        Flaw::CompletesAnother {
+            process: self.process().0,
+            what,
+            found: found.to_string(),
+            invoked: invoked.to_string(),
+            open_line: self.line(),
+        }
+    }
+
     /// The error for an operation that a checker cannot accept.
     pub(crate) fn refuse(self, problem: impl Into<String>) -> HistoryError {
         self.malformed(Flaw::Field(problem.into()))

@@ -2,7 +2,7 @@
 
 use super::pool::Word;
 use super::repeats::writes;
-use super::{Flaw, History, HistoryError, OpId, Operation, Outcome};
+use super::{History, HistoryError, OpId, Operation, Outcome};
 
 impl History {
     /// Whether the values could be `[key value]` pairs: no operation has a key, and each is invoked with a list of two.
@@ -55,9 +55,7 @@ impl History {
                 } else if record.outcome == Outcome::Ok {
                     let operation = self.operation(OpId(at as u32));
                     let (found, invoked) = (self.pool.value(completed_key), self.pool.value(key));
-                    return Err(
-                        operation.malformed(Flaw::completes_another(operation, "key", found, invoked))
-                    );
+                    return Err(operation.malformed(operation.completes_another("key", found, invoked)));
                 }
             }
             // As in the EDN reader, a write may name its value only when it completes.

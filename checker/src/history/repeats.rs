@@ -139,6 +139,6 @@ impl History {
     /// The flaw for a completion whose value contradicts its invocation.
     pub(super) fn other_value(&self, op: OpId, output: Word) -> Flaw {
         let operation = self.operation(op);
-        Flaw::completes_another(operation, "value", self.pool.value(output), operation.input())
+        operation.completes_another("value", self.pool.value(output), operation.input())
     }
 }
