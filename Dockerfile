@@ -7,7 +7,7 @@
 # give the same image. Older Docker (before 23, without BuildKit) builds every stage up
 # to the one asked for; the Rust image therefore comes after it.
 
-ARG RUST_IMAGE=rust:1.95-slim-bookworm
+ARG RUST_IMAGE=rust:1.100-slim-bookworm
 
 # ---- runtime: the image without a compiler in sight.
 # `rootfs` is there only in the build context that ci/image puts together; in a

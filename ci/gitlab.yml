@@ -16,7 +16,7 @@
 # shell executor on a machine that has both. Without namespaces the job fails, unless you set
 # ORDEAL_REQUIRE_LAB to "0", which allows a test with fewer faults. See docs/ci.md.
 .ordeal:
-  image: rust:1.95-bookworm
+  image: rust:1.100-bookworm
   # The scripts below have the defaults of the ORDEAL_ variables. A default here would override your top-level value.
   variables:
     CARGO_HOME: $CI_PROJECT_DIR/.ordeal/cargo

@@ -29,7 +29,7 @@ jobs:
       - uses: actions/checkout@v7
       - name: Rust
         # The version matters: the check of public items reads rustdoc's unstable JSON.
-        run: rustup toolchain install 1.95 --profile minimal --component rustfmt,clippy && rustup default 1.95
+        run: rustup toolchain install 1.100 --profile minimal --component rustfmt,clippy && rustup default 1.100
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.part }}
@@ -72,7 +72,7 @@ jobs:
     # This part of ci/check needs Debian 12's PostgreSQL and MariaDB.
     runs-on: ubuntu-latest
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     timeout-minutes: 45
     steps:

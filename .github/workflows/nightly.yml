@@ -51,10 +51,10 @@ jobs:
           - { job: templates, root: true }
           - { job: disks, root: true }
           # Their expected verdicts are those of Debian 12's packages.
-          - { job: drivers, image: "rust:1.95-bookworm" }
-          - { job: controls, image: "rust:1.95-bookworm" }
-          - { job: stores, image: "rust:1.95-bookworm" }
-          - { job: published, image: "rust:1.95-bookworm" }
+          - { job: drivers, image: "rust:1.100-bookworm" }
+          - { job: controls, image: "rust:1.100-bookworm" }
+          - { job: stores, image: "rust:1.100-bookworm" }
+          - { job: published, image: "rust:1.100-bookworm" }
     runs-on: ubuntu-latest
     # Without an image, the job runs on the machine itself.
     container:
@@ -67,7 +67,7 @@ jobs:
           # ci/checks/upgrade builds the last release, and `cargo install --git` clones this repository.
           fetch-depth: 0
       - name: Rust
-        run: rustup toolchain install 1.95 --profile minimal --component rustfmt,clippy && rustup default 1.95
+        run: rustup toolchain install 1.100 --profile minimal --component rustfmt,clippy && rustup default 1.100
       - uses: mamba-org/setup-micromamba@v2
         if: contains(fromJSON('["macos", "kvnode", "kubernetes", "controls", "stores", "published"]'), matrix.job)
       - name: Allow user namespaces, which Ubuntu's AppArmor forbids, and load the lab's drivers

@@ -18,7 +18,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # The guest kernel requires the glibc that it was built with, and must run on Debian 12.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     timeout-minutes: 60
     steps:

@@ -93,8 +93,8 @@ runs:
       env:
         CARGO_TARGET_DIR: ${{ steps.source.outputs.target }}
       run: |
-        rustup toolchain install 1.95 --profile minimal
-        cargo +1.95 build --release --locked -p kvnode -p workloads -p ordeal-drivers
+        rustup toolchain install 1.100 --profile minimal
+        cargo +1.100 build --release --locked -p kvnode -p workloads -p ordeal-drivers
     - name: Save Ordeal to the cache, before a finding can fail the job
       if: steps.build.outcome == 'success'
       uses: actions/cache/save@v5

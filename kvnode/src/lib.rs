@@ -20,6 +20,9 @@
 //!
 //! The modules below are layers, bottom first: each imports only those declared before it.
 
+// Only the features of its dependencies are needed.
+use shared_features as _;
+
 pub mod env;
 
 mod histogram;

@@ -26,6 +26,9 @@
 //! The crate knows nothing about operations, histories, verdicts or the program that runs on the nodes.
 //! It follows Jepsen's nemeses and grudges, the simulated networks of Maelstrom and TigerBeetle, and netem(8).
 
+// Only the features of its dependencies are needed.
+use shared_features as _;
+
 pub mod backend;
 pub mod cli;
 pub mod control;

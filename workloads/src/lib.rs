@@ -15,6 +15,9 @@
 //!
 //! The design follows Jepsen, and Gil Tene on coordinated omission.
 
+// Only the features of its dependencies are needed.
+use shared_features as _;
+
 mod analysis;
 mod campaign;
 pub mod cli;

@@ -15,8 +15,7 @@ pub(crate) fn history(bytes: &[u8]) -> History {
     let mut ids: Vec<u64> = (0..WORKERS).collect();
     let mut open: Vec<Option<(&'static str, Value)>> = vec![None; WORKERS as usize];
     let (mut invoked, mut time) = (0, 0);
-    for pair in bytes.chunks_exact(2) {
-        let (what, values) = (pair[0], pair[1]);
+    for &[what, values] in bytes.as_chunks().0 {
         let worker = usize::from(what) % WORKERS as usize;
         // Some events share an instant.
         time += u64::from(values >> 6 & 1);

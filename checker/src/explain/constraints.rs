@@ -305,7 +305,7 @@ impl<'a> Constraints<'a> {
         let mut cycle = closing.min_by_key(|cycle| (cycle.len(), !cycle.contains(&last)))?;
         let first = cycle
             .iter()
-            .position_min_by_key(|&&at| self.nodes[at].operation.start());
+            .position_min_by_key(|&at| self.nodes[at].operation.start());
         cycle.rotate_left(first.unwrap_or(0));
         Some(cycle)
     }

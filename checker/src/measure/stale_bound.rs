@@ -253,7 +253,7 @@ impl Key {
             let first_after = candidates
                 .into_iter()
                 .map(after)
-                .max_by_key(|place| place.map_or(u32::MAX, |place| place))
+                .max_by_key(|place| place.unwrap_or(u32::MAX))
                 .expect("there is one");
             let first = first_after.and_then(|place| replaced.earliest_from(place as usize));
             let stale = first.filter(|(by, _)| by.place < invoked);
@@ -333,7 +333,7 @@ impl Counts {
         let mut at = place + 1;
         while at < self.sums.len() {
             self.sums[at] += 1;
-            at += at & at.wrapping_neg();
+            at += at.isolate_lowest_one();
         }
     }
 
@@ -341,7 +341,7 @@ impl Counts {
         let (mut at, mut sum) = (place, 0);
         while at > 0 {
             sum += self.sums[at];
-            at -= at & at.wrapping_neg();
+            at -= at.isolate_lowest_one();
         }
         sum
     }

@@ -72,7 +72,7 @@ impl Budget {
     pub(crate) fn pay(&self, moves: u64) -> bool {
         let Some(left) = &self.moves else { return true };
         let paid = |left: u64| Some(left.saturating_sub(moves));
-        let before = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, paid);
+        let before = left.try_update(Ordering::Relaxed, Ordering::Relaxed, paid);
         before.is_ok_and(|before| before >= moves)
     }
 

@@ -49,7 +49,7 @@ impl Reporter {
         let next = |due| (seconds >= due).then_some(2 * seconds);
         if self
             .due
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next)
             .is_ok()
         {
             (self.report)(&format!(

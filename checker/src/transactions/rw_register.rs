@@ -460,7 +460,7 @@ impl<'a> Registers<'a> {
             if !happened[write.by.0 as usize] || write.replaced || follows_write[at] {
                 continue;
             }
-            let initial = Some(Version::Initial(write.key)).filter(|_| !follows_initial[at]);
+            let initial = (!follows_initial[at]).then_some(Version::Initial(write.key));
             for before in initial
                 .into_iter()
                 .chain(late.get(&Version::Late(write.key)).copied())

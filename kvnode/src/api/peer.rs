@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::oneshot::error::TryRecvError;
@@ -24,6 +23,7 @@ use crate::node::membership;
 use crate::node::service::{Ballot, Service};
 use crate::raft::snapshot::{Check, SYNC_BYTES, SnapshotFile};
 use crate::raft::{Snapshot, SnapshotMeta, Vote};
+use crate::rpc::appended::Appended;
 use crate::rpc::frame;
 use crate::rpc::message::{Hello, PROTOCOL, Reply, Request, Welcome};
 use crate::rpc::network::{APPEND, HEARTBEAT};
@@ -325,7 +325,7 @@ impl<S: Service> Session<S> {
                 let at = self.asked_after;
                 let committed = request.leader_commit.map_or(0, |id| id.index);
                 self.service.node().note_call();
-                // The reply waits until this and all earlier entries are on disk. The timeout keeps
+                // The reply waits until the log is on disk up to the end of the request. The timeout keeps
                 // connections from piling up while the disk is full.
                 let timeout = match request.entries.is_empty() {
                     true => HEARTBEAT,
@@ -344,7 +344,7 @@ impl<S: Service> Session<S> {
                 });
                 let in_time = clock::timeout(timeout, taken).await;
                 let answer = in_time.map_err(|_| late())?.map_err(text)??;
-                if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                if !matches!(answer, Appended::HigherVote(_)) {
                     self.service.node().note_heard(at, committed);
                 }
                 Ok(Reply::Append(answer))

@@ -26,7 +26,6 @@ const INPUT: u8 = 254;
 const BROKEN: u8 = 255;
 
 /// The `kvnode` program: runs the node or the command in this process's arguments, and returns its exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     // Data directories, backups and temporary files hold the stored values.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
@@ -36,7 +35,6 @@ pub fn main() -> ExitCode {
             Ok(parsed) => parsed,
             Err(error) => return refuse(&error),
         };
-    // openraft's issue 2245 is harmless only with one worker thread.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

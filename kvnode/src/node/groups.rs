@@ -327,12 +327,12 @@ mod tests {
             request: GroupRequest::Status,
             extension: Some(Extension::Plain),
         };
-        assert_eq!(postcard::to_stdvec(&call).unwrap(), [7, 1, 0, 1, 1, 0]);
+        assert_eq!(postcard::to_vec(&call).unwrap(), [7, 1, 0, 1, 1, 0]);
         let response = Response {
             leader: None,
             result: Ok(GroupReply::Changes(None)),
             report: None,
         };
-        assert_eq!(postcard::to_stdvec(&response).unwrap(), [0, 0, 5, 0, 0]);
+        assert_eq!(postcard::to_vec(&response).unwrap(), [0, 0, 5, 0, 0]);
     }
 }

@@ -174,7 +174,15 @@ impl Node {
         let caller = Caller::new(&config, keyring.clone());
         let machine = Machine::new(data.snapshots, rules.clone());
         let network = Network::new(caller.clone(), data.log.clone());
-        let raft = raft::startup::start(&config, network, data.log.clone(), machine.clone()).await?;
+        let settings = Arc::new(raft::settings(&config)?);
+        let raft = Raft::new(
+            config.id.clone(),
+            settings,
+            network,
+            data.log.clone(),
+            machine.clone(),
+        )
+        .await?;
         let fence = Fence::open(&config.data_dir, machine.look(|state| state.shard().is_some()))?;
         Ok(Arc::new(Node {
             id: config.id.clone(),

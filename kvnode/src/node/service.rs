@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -17,6 +17,7 @@ use crate::config::cluster::NodeId;
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
 use crate::raft::TypeConfig;
+use crate::rpc::appended::{Appended, Span};
 use crate::rpc::message::{Proof, Refusal, Reply, Request};
 use crate::state::command::{Applied, Command};
 
@@ -45,13 +46,14 @@ pub trait Service: Sized + Send + Sync + 'static {
     fn append_entries(
         self: &Arc<Self>,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> impl Future<Output = Result<AppendEntriesResponse<TypeConfig>, String>> + Send {
+    ) -> impl Future<Output = Result<Appended, String>> + Send {
         async move {
-            self.node()
-                .raft
-                .append_entries(request)
-                .await
-                .map_err(|error| error.to_string())
+            let span = Span::of(&request);
+            let result = self.node().raft.append_entries(request).await;
+            Ok(Appended::from_result(
+                result.map_err(|error| error.to_string())?,
+                span,
+            ))
         }
     }
 
@@ -59,11 +61,18 @@ pub trait Service: Sized + Send + Sync + 'static {
     fn vote(
         self: &Arc<Self>,
         _from: &NodeId,
-        request: VoteRequest<TypeConfig>,
+        mut request: VoteRequest<TypeConfig>,
         ballot: Ballot,
     ) -> impl Future<Output = Result<VoteResponse<TypeConfig>, String>> + Send {
         async move {
             let raft = &self.node().raft;
+            if request.leadership_transfer_from.is_some() {
+                // Only the leader of the previous term can have asked for this election, and so waived its lease.
+                let own = raft.with_raft_state(|state| state.vote_ref().clone()).await;
+                let previous = request.vote.leader_id.term.checked_sub(1);
+                request.leadership_transfer_from =
+                    own.ok().filter(|own| Some(own.leader_id.term) == previous);
+            }
             let answer = match ballot {
                 Ballot::Vote => raft.vote(request).await,
                 Ballot::PreVote => raft.pre_vote(request).await,

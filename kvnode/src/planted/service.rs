@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 
 use super::{Bug, Bugs};
@@ -13,6 +13,7 @@ use crate::env::clock::{self, Instant};
 use crate::node::Node;
 use crate::node::service::{Ballot, ReadError, ReadGate, Service, WriteError};
 use crate::raft::TypeConfig;
+use crate::rpc::appended::Appended;
 use crate::rpc::message::{Proof, Refusal};
 use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn};
 
@@ -177,7 +178,7 @@ impl Service for Planted {
     async fn append_entries(
         self: &Arc<Self>,
         mut request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+    ) -> Result<Appended, String> {
         let prev = request.prev_log_id.map(|log_id| log_id.index);
         let lacks = prev > self.node.log.last_index();
         if self.has(Bug::AppendEntriesIgnoresPrev) && lacks && !request.entries.is_empty() {

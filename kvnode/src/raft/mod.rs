@@ -11,8 +11,7 @@
 //! - [`machine`] applies committed entries to the [`State`](crate::state::State);
 //! - [`snapshot`] writes that state to files and reads it back;
 //! - [`data_dir`] opens the directory that holds both;
-//! - `codec` defines how openraft's types are encoded, so that an upgrade changes no stored byte;
-//! - `startup` starts openraft.
+//! - `codec` defines how openraft's types are encoded, so that an upgrade changes no stored byte.
 
 pub(crate) mod codec;
 pub(crate) mod data_dir;
@@ -24,7 +23,6 @@ mod mem_disk;
 pub(crate) mod proposals;
 pub(crate) mod queue;
 pub mod snapshot;
-pub(crate) mod startup;
 pub mod wal;
 
 use openraft::alias as of;
@@ -87,7 +85,7 @@ pub fn settings(config: &Config) -> Result<openraft::Config, openraft::ConfigErr
         replication_lag_threshold: u64::MAX,
         max_payload_entries: 1024,
         install_snapshot_timeout: 60_000,
-        backoff: "50ms 50ms 50ms ..100ms".to_owned(),
+        backoff: Some("50ms 50ms 50ms ..100ms".to_owned()),
         ..openraft::Config::default()
     }
     .validate()

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use openraft::errors::{ClientWriteError, Fatal};
+use openraft::raft::WriteOption;
 use openraft::raft::WriteResponse;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -179,7 +180,7 @@ fn drive(raft: Raft, gate: Arc<Mutex<Gate>>, mut group: Vec<Proposal>) -> Drivin
 
 /// Submits commands to Raft, and delivers each result to its waiter.
 async fn hand_over(raft: &Raft, commands: Vec<Command>, mut waiters: VecDeque<Waiter>) {
-    let mut stopped = match raft.client_write_many(commands).await {
+    let mut stopped = match raft.client_write_many(commands, WriteOption::default()).await {
         Ok(mut written) => loop {
             match written.next().await {
                 Some(Ok(result)) => {

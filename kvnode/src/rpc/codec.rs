@@ -1,14 +1,14 @@
 //! The layouts of Raft's own messages in protocol 6. [`crate::raft::codec`] says why they are not openraft's.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::config::cluster::NodeId;
-use crate::raft::TypeConfig;
 use crate::raft::codec::{Encoded, EntryLayout, Invalid, LogIdLayout, VoteLayout};
+use crate::raft::{TypeConfig, Vote};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AppendLayout {
@@ -45,36 +45,6 @@ impl Encoded for AppendEntriesRequest<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum AppendReplyLayout {
-    Success,
-    PartialSuccess(Option<LogIdLayout>),
-    Conflict,
-    HigherVote(VoteLayout),
-}
-
-impl Encoded for AppendEntriesResponse<TypeConfig> {
-    type Layout = AppendReplyLayout;
-
-    fn encode(&self) -> AppendReplyLayout {
-        match self {
-            Self::Success => AppendReplyLayout::Success,
-            Self::PartialSuccess(matched) => AppendReplyLayout::PartialSuccess(matched.encode()),
-            Self::Conflict => AppendReplyLayout::Conflict,
-            Self::HigherVote(vote) => AppendReplyLayout::HigherVote(vote.encode()),
-        }
-    }
-
-    fn decode(layout: AppendReplyLayout) -> Result<Self, Invalid> {
-        Ok(match layout {
-            AppendReplyLayout::Success => Self::Success,
-            AppendReplyLayout::PartialSuccess(matched) => Self::PartialSuccess(Encoded::decode(matched)?),
-            AppendReplyLayout::Conflict => Self::Conflict,
-            AppendReplyLayout::HigherVote(vote) => Self::HigherVote(Encoded::decode(vote)?),
-        })
-    }
-}
-
-#[derive(Serialize, Deserialize)]
 pub(crate) struct BallotLayout {
     vote: VoteLayout,
     last: Option<LogIdLayout>,
@@ -89,15 +59,17 @@ impl Encoded for VoteRequest<TypeConfig> {
         BallotLayout {
             vote: self.vote.encode(),
             last: self.last_log_id.encode(),
-            transfer: self.leadership_transfer,
+            transfer: self.leadership_transfer_from.is_some(),
         }
     }
 
     fn decode(layout: BallotLayout) -> Result<Self, Invalid> {
+        let vote = Vote::decode(layout.vote)?;
         Ok(VoteRequest {
-            vote: Encoded::decode(layout.vote)?,
+            // The layout does not name that leader. The candidate stands in for it until `Service::vote` fills it in.
+            leadership_transfer_from: layout.transfer.then(|| vote.clone()),
+            vote,
             last_log_id: Encoded::decode(layout.last)?,
-            leadership_transfer: layout.transfer,
         })
     }
 }

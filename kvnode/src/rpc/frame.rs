@@ -21,7 +21,7 @@ pub const MAX_GREETING_BYTES: usize = 4 << 10;
 pub fn encode<T: Serialize>(message: &T, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; 8]);
-    postcard::to_io(message, &mut *out).expect("messages encode into memory");
+    postcard::to_extend(message, out).expect("messages encode into memory");
     close(out, start);
 }
 
@@ -110,7 +110,7 @@ mod tests {
         };
         let decoded = |bytes: &[u8]| postcard::from_bytes::<Operation>(bytes);
         let plain = one(Operation::Get { key: "k".into() });
-        let bytes = postcard::to_stdvec(&plain).unwrap();
+        let bytes = postcard::to_vec(&plain).unwrap();
         assert_eq!(decoded(&bytes), Ok(plain.clone()));
         assert!(decoded(&[bytes[0], 0, 1].repeat(1 << 20)).is_err());
         let answer = Outcome::Repeated {
@@ -121,12 +121,12 @@ mod tests {
                 steps: vec![Outcome::Written, Outcome::Read(None)],
             }),
         };
-        let bytes = postcard::to_stdvec(&answer).unwrap();
+        let bytes = postcard::to_vec(&answer).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok(answer));
         let forged = [bytes[0], 1, 1].repeat(1 << 20);
         assert!(postcard::from_bytes::<Outcome>(&forged).is_err());
         // The rejected message leaves no state behind that affects later decoding.
-        assert_eq!(decoded(&postcard::to_stdvec(&plain).unwrap()), Ok(plain));
+        assert_eq!(decoded(&postcard::to_vec(&plain).unwrap()), Ok(plain));
     }
 
     fn read_all(mut bytes: &[u8]) -> io::Result<Vec<String>> {

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use serde::{Deserialize, Serialize};
 
+use super::appended::Appended;
 use crate::config::cluster::NodeId;
 use crate::raft::log::Room;
 use crate::raft::{LogId, SnapshotMeta, TypeConfig, Vote, codec};
@@ -84,7 +83,7 @@ pub enum Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
     /// To [`Request::Append`].
-    Append(#[serde(with = "codec")] AppendEntriesResponse<TypeConfig>),
+    Append(Appended),
     /// To [`Request::Vote`] and [`Request::PreVote`].
     Vote(#[serde(with = "codec")] VoteResponse<TypeConfig>),
     /// To [`Request::TransferLeader`].

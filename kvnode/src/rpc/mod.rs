@@ -5,7 +5,8 @@
 //! the other. Log entries, heartbeats, votes and snapshots each have their own connections, so that a
 //! heartbeat never waits behind a megabyte of log. Forwarded client requests share one connection per peer.
 //!
-//! - `frame` splits the byte stream, `message` defines what frames carry, and `codec` the layout of Raft's messages;
+//! - `frame` splits the byte stream, `message` and `appended` define what frames carry, and `codec` the layout of
+//!   Raft's messages;
 //! - `dial` opens a connection and performs the handshake, and `reachability` logs when that keeps failing;
 //! - `network` implements openraft's network traits, with one call at a time per `connection`;
 //! - `piggyback` sends commit notifications together with entries;
@@ -13,6 +14,7 @@
 //!
 //! The server side is `api::peer`.
 
+pub mod appended;
 mod codec;
 pub(crate) mod connection;
 pub(crate) mod dial;

@@ -11,15 +11,13 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory, stream_append_sequential};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
-    VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::connection::{Late, Line};
+use super::appended::Span;
+use super::connection::Line;
 use super::dial::Caller;
 use super::message::{Reply, Request};
 use super::piggyback::in_company;
@@ -30,8 +28,7 @@ use crate::raft::log::{self, LogStore};
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::{Snapshot, TypeConfig, Vote};
 
-/// The timeout after which both sides consider a heartbeat's connection dead. openraft itself counts only
-/// replies that arrive within one interval.
+/// The timeout after which both sides consider a heartbeat's connection dead.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 /// The timeout for one batch of entries. It is what detects a silent link.
 pub(crate) const APPEND: Duration = Duration::from_millis(1000);
@@ -58,7 +55,7 @@ pub(crate) struct Network {
 
 /// The connections for vote requests. openraft creates a client for each election and peer, and the
 /// connections outlive those clients.
-type Ballots = Arc<Mutex<BTreeMap<NodeId, (Peer, Arc<tokio::sync::Mutex<Line>>)>>>;
+type Ballots = Arc<Mutex<BTreeMap<NodeId, (Peer, Line)>>>;
 
 impl Network {
     /// Clients that call as `caller`, and send what `log` holds.
@@ -77,7 +74,7 @@ pub(crate) struct Client {
     log: LogStore,
     /// The number of times that the append timeout has been doubled after large batches timed out.
     doubled: u32,
-    ballots: Arc<tokio::sync::Mutex<Line>>,
+    ballots: Line,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -92,7 +89,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             .filter(|(peer, _)| peer == node)
             .map(|(_, line)| line.clone());
         let of_peer = of_peer.unwrap_or_else(|| {
-            let made = Arc::new(tokio::sync::Mutex::new(line()));
+            let made = line();
             ballots.insert(target.clone(), (node.clone(), made.clone()));
             made
         });
@@ -112,15 +109,11 @@ impl Client {
         limit: Duration,
         answer: impl FnOnce(Reply) -> Option<T>,
     ) -> Result<T, RPCError<TypeConfig>> {
-        // Calls that openraft may abandon must continue in the background.
         let reply = match request {
-            Request::Append(append) if append.entries.is_empty() => {
-                self.line
-                    .ask(Request::Append(append), HEARTBEAT, Late::Overtaken)
-                    .await
+            Request::Append(ref append) if append.entries.is_empty() => {
+                self.line.call_with_retry(&request, HEARTBEAT).await
             }
-            ballot @ Request::PreVote(_) => self.ballots.lock().await.ask(ballot, limit, Late::Serves).await,
-            ballot @ Request::Vote(_) => self.ballots.lock().await.ask(ballot, limit, Late::Useless).await,
+            Request::Vote(_) | Request::PreVote(_) => self.ballots.call_with_retry(&request, limit).await,
             Request::Append(append)
                 if append.prev_log_id.as_ref().map_or(0, |id| id.index) < self.log.unsent() =>
             {
@@ -176,7 +169,7 @@ impl Client {
 }
 
 /// A follower's replies to a stream of entries, in order.
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type Answers<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(error))
@@ -193,9 +186,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let span = Span::of(&request);
         self.ask(Request::Append(request), APPEND, |reply| match reply {
-            Reply::Append(response) => Some(response),
+            Reply::Append(appended) => appended.into_result(span),
             _ => None,
         })
         .await

@@ -115,6 +115,10 @@ impl TimeProvider for WallClock {
     }
 }
 
+#[expect(
+    deprecated,
+    reason = "the post-quantum provider needs a long build of a C library"
+)]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -175,7 +175,7 @@ pub(crate) fn applied(term: u64, index: u64, outcome: Outcome) -> Applied {
 
 fn encode(value: &impl Serialize) -> Arc<str> {
     let mut text = MAGIC.to_owned();
-    BASE64.encode_string(postcard::to_stdvec(value).expect("our types encode"), &mut text);
+    BASE64.encode_string(postcard::to_vec(value).expect("our types encode"), &mut text);
     text.into()
 }
 

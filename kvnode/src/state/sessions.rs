@@ -370,5 +370,5 @@ fn fingerprint(operation: &Operation) -> u128 {
 }
 
 pub(super) fn digest_of<T: Serialize>(value: &T) -> u128 {
-    xxh3_128(&postcard::to_stdvec(value).expect("our types encode"))
+    xxh3_128(&postcard::to_vec(value).expect("our types encode"))
 }

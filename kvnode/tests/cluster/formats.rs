@@ -13,13 +13,14 @@ use kvnode::raft::log::Room;
 use kvnode::raft::snapshot::{self, SnapshotFile};
 use kvnode::raft::wal::Record;
 use kvnode::raft::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
+use kvnode::rpc::appended::Appended;
 use kvnode::rpc::message::{Admin, AdminError, Hello, Proof, Refusal, Reply, Request, Standing, Welcome};
 use kvnode::state::State;
 use kvnode::state::command::{Applied, Command, Expected, Operation, Outcome, RequestId, Txn, Versioned};
 use kvnode::state::sessions::Sessions;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{EntryPayload, Membership};
@@ -159,7 +160,7 @@ fn requests() -> Vec<Request> {
         })
     };
     let transfer = VoteRequest {
-        leadership_transfer: true,
+        leadership_transfer_from: Some(candidate()),
         ..VoteRequest::new(candidate(), Some(at(3, 4)))
     };
     let add = Admin::Add {
@@ -211,10 +212,10 @@ fn replies() -> Vec<Reply> {
         members_since: Some(at(3, 4)),
     };
     vec![
-        Reply::Append(AppendEntriesResponse::Success),
-        Reply::Append(AppendEntriesResponse::PartialSuccess(Some(at(3, 4)))),
-        Reply::Append(AppendEntriesResponse::Conflict),
-        Reply::Append(AppendEntriesResponse::HigherVote(candidate())),
+        Reply::Append(Appended::Success),
+        Reply::Append(Appended::PartialSuccess(Some(at(3, 4)))),
+        Reply::Append(Appended::Conflict),
+        Reply::Append(Appended::HigherVote(candidate())),
         Reply::Vote(VoteResponse::new(candidate(), Some(at(3, 4)), true)),
         Reply::Vote(VoteResponse::new(leader(), None, false)),
         Reply::TransferLeader(Ok(())),
@@ -270,10 +271,10 @@ fn line(name: &str, bytes: &[u8]) -> String {
 /// A line for each value, which must also decode to itself.
 fn lines<T: Serialize + DeserializeOwned + Debug>(kind: &str, values: &[T]) -> Vec<String> {
     let encode = |(number, value): (usize, &T)| {
-        let bytes = postcard::to_stdvec(value).unwrap();
+        let bytes = postcard::to_vec(value).unwrap();
         let (decoded, rest) = postcard::take_from_bytes::<T>(&bytes).unwrap();
         assert_eq!((format!("{decoded:?}"), rest.len()), (format!("{value:?}"), 0));
-        assert_eq!(postcard::to_stdvec(&decoded).unwrap(), bytes, "{value:?}");
+        assert_eq!(postcard::to_vec(&decoded).unwrap(), bytes, "{value:?}");
         line(&format!("{kind}-{number}"), &bytes)
     };
     values.iter().enumerate().map(encode).collect()

@@ -96,7 +96,7 @@ fn a_delayed_transfer_vote_does_not_override_the_next_leaders_lease() {
     });
     let transfer = |term| {
         Request::Vote(VoteRequest {
-            leadership_transfer: true,
+            leadership_transfer_from: Some(Vote::new_committed(term - 1, "n1".parse().unwrap())),
             ..VoteRequest::new(Vote::new(term, "n3".parse().unwrap()), None)
         })
     };

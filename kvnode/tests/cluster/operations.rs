@@ -90,15 +90,3 @@ fn a_dead_node_is_replaced_while_load_is_on() {
     load.ends_well(&cluster);
     cluster.converged();
 }
-
-/// openraft's issue 2245 occurs only with several worker threads. A node that has several logs a warning, so the test
-/// checks that there is none.
-#[test]
-fn the_environment_cannot_add_worker_threads() {
-    let cluster = Cluster::started_with(1, &[], &[("TOKIO_WORKER_THREADS", "4")]);
-    let log = cluster.stderr(1);
-    assert!(
-        log.contains("listening") && !log.contains("worker thread"),
-        "{log}"
-    );
-}

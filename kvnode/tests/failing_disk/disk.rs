@@ -57,7 +57,7 @@ impl FailingDisk {
         let full = self.failure == Failure::Full
             && self
                 .left
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, less)
                 .is_ok();
         match full {
             true => Err(io::ErrorKind::StorageFull.into()),

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use kvnode::env::{clock, fs, net};
 use kvnode::raft::{Entry, LogId, SnapshotMeta, Vote, snapshot};
+use kvnode::rpc::appended::Appended;
 use kvnode::rpc::frame;
 use kvnode::rpc::message::{Hello, PROTOCOL, Reply, Request, Welcome};
 use kvnode::state::State;
 use kvnode::state::sessions::Sessions;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use tokio::io::AsyncWriteExt;
 
@@ -51,7 +52,7 @@ impl Leader {
             leader_commit: None,
         };
         self.request(Request::Append(request)).await;
-        matches!(self.reply().await, Reply::Append(AppendEntriesResponse::Success))
+        matches!(self.reply().await, Reply::Append(Appended::Success))
     }
 
     async fn is_followed(&mut self) {

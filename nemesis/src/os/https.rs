@@ -12,6 +12,10 @@ pub use super::tls::tls_config;
 /// Installs the TLS provider. Call it before building a reqwest client. Later calls have no effect.
 pub fn ready() {
     // An error means that a provider is already installed.
+    #[expect(
+        deprecated,
+        reason = "the post-quantum provider needs a long build of a C library"
+    )]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 

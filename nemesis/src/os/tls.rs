@@ -21,6 +21,10 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, Signatur
 /// # Errors
 /// If a file cannot be used. The error names it.
 pub fn tls_config(identity: Option<(&Path, &Path)>, ca: Option<&Path>) -> io::Result<ClientConfig> {
+    #[expect(
+        deprecated,
+        reason = "the post-quantum provider needs a long build of a C library"
+    )]
     let provider = rustls::crypto::ring::default_provider();
     let read_ca = |ca: &Path| {
         certificates(ca)

@@ -23,6 +23,10 @@ impl Session {
     /// Creates a session at the driver's address. `timeout` applies to each command.
     pub(crate) async fn begin(driver: &str, wanted: &Value, timeout: Duration) -> Result<Self, String> {
         // reqwest needs a TLS provider to build a client, even though the driver uses plain HTTP.
+        #[expect(
+            deprecated,
+            reason = "the post-quantum provider needs a long build of a C library"
+        )]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::builder()
             .tls_danger_accept_invalid_certs(true)

@@ -61,7 +61,6 @@ impl Failure {
 /// The `workloads` program: runs the command in this process's arguments, and returns its exit code.
 ///
 /// Call it before any thread is started, because a run enters namespaces.
-#[must_use]
 pub fn main() -> ExitCode {
     if let Some(code) = nemesis::control::watchdog::serve_if_watchdog() {
         return code;

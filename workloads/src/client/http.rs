@@ -314,7 +314,11 @@ mod tests {
         let node = listener.local_addr().expect("bound");
         tls.hosts.insert(node, host.to_owned());
         let http = Http::new(Duration::from_secs(60), "https", None, &tls).expect("a client");
-        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let provider = rustls::crypto::CryptoProvider::get_default().expect("installed by the client");
+        let config = rustls::ServerConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()
+            .expect("usable")
+            .with_no_client_auth();
         let config = config.with_single_cert(
             vec![own.der().clone()],
             key.serialize_der().try_into().expect("a key"),

@@ -232,7 +232,7 @@ impl Cause {
 
     /// The calls to look up in the code: those that are lost, and the one that makes their loss harmful.
     pub(super) fn calls(&self) -> BTreeSet<usize> {
-        let harmful = Some(self.harmful_from).filter(|_| !self.is_before_acknowledgement);
+        let harmful = (!self.is_before_acknowledgement).then_some(self.harmful_from);
         let harmless = self.durable_at.filter(|_| self.state.is_empty());
         let calls = self
             .files

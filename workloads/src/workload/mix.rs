@@ -93,6 +93,6 @@ impl Load for Mixed {
             REPEATED_APPEND,
             repeated / (once + repeated).max(f64::MIN_POSITIVE),
         );
-        Some(part).filter(|_| repeated > 0.0).into_iter().collect()
+        (repeated > 0.0).then_some(part).into_iter().collect()
     }
 }

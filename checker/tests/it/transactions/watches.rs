@@ -83,7 +83,7 @@ fn simulate(seed: u64) -> Vec<Op> {
             3..8 => {
                 let change = (turn * STRIDE, key, turn);
                 end = end.filter(|_| rng.random_bool(0.7));
-                let rev = Some(change.0).filter(|_| end.is_some() && rng.random_bool(telling));
+                let rev = (end.is_some() && rng.random_bool(telling)).then_some(change.0);
                 if end.is_some() || rng.random_bool(0.8) {
                     log.push(change);
                     feed.extend((rev.is_some() || rng.random_bool(0.5)).then_some(change));

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use clap::{Args, FromArgMatches};
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 
 use super::*;
@@ -15,6 +15,7 @@ use crate::env::net;
 use crate::node::service::Service;
 use crate::raft::data_dir::DataDir;
 use crate::raft::hooks::Seams;
+use crate::rpc::appended::Appended;
 use crate::rpc::message::{Proof, Refusal};
 use crate::secure::keyring::{Keyring, SecureFiles};
 use crate::state::command::{Applied, Command, Operation};
@@ -69,7 +70,7 @@ impl Service for Held {
     async fn append_entries(
         self: &Arc<Self>,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+    ) -> Result<Appended, String> {
         self.sent.fetch_add(1, Ordering::SeqCst);
         let mut gate = self.gate.clone();
         gate.wait_for(|open| *open)

@@ -71,7 +71,7 @@ pub(crate) fn encode(number: u64, records: &[Record], salt: Salt) -> Vec<u8> {
     let mut bytes = vec![0; HEAD];
     bytes[8..].copy_from_slice(&number.to_le_bytes());
     for record in records {
-        postcard::to_io(record, &mut bytes).expect("our types encode");
+        postcard::to_extend(record, &mut bytes).expect("our types encode");
     }
     let (length, sum) = ((bytes.len() - HEAD) as u32, salt.sum(&bytes[8..]));
     bytes[..4].copy_from_slice(&length.to_le_bytes());

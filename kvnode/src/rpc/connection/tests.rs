@@ -1,11 +1,12 @@
 //! Tests of `Line` against a mock peer that replies on demand.
 
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::{Args, FromArgMatches};
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::sync::{Mutex, mpsc};
+use tokio::task::JoinHandle;
 
 use super::*;
 use crate::cli::NodeArgs;
@@ -138,15 +139,6 @@ fn heartbeat() -> Request {
     })
 }
 
-/// Starts a call and abandons it once the peer has the request. Returns the request's description.
-async fn given_up(line: &mut Line, slow: &mut Slow, request: Request, late: Late) -> String {
-    tokio::select! {
-        reply = line.ask(request, LIMIT, late) => panic!("nobody answered: {reply:?}"),
-        asked = slow.asked() => asked,
-    }
-}
-
-/// The term in an answer.
 fn term(reply: io::Result<Reply>) -> u64 {
     match reply {
         Ok(Reply::Vote(answer)) => answer.vote.leader_id.term,
@@ -154,69 +146,37 @@ fn term(reply: io::Result<Reply>) -> u64 {
     }
 }
 
+/// A vote that a slow peer has not answered does not delay the next election's.
 #[tokio::test]
-async fn a_heartbeat_that_is_given_up_leaves_its_connection_and_no_answer() {
+async fn overlapping_calls_open_connections_that_later_calls_reuse() {
     let mut slow = Slow::listening().await;
-    let mut line = slow.line();
-    let asked = given_up(&mut line, &mut slow, heartbeat(), Late::Useless).await;
-    assert_eq!(asked, "heartbeat");
-    slow.answers(1);
-    slow.answers(2);
-    let reply = line.ask(heartbeat(), LIMIT, Late::Useless).await;
-    assert_eq!(
-        term(reply),
-        2,
-        "the answer to the first proves nothing of the second"
-    );
-    assert_eq!(slow.asked().await, "heartbeat");
-    // `call` reuses the same connection.
-    slow.answers(3);
-    assert_eq!(term(line.call(&heartbeat(), LIMIT).await), 3);
-    assert_eq!(slow.connections.load(Ordering::SeqCst), 1);
-}
-
-/// However many rounds openraft abandons, the request is sent once, and its reply serves the round in which
-/// it arrives.
-#[tokio::test]
-async fn a_late_answer_is_the_next_rounds() {
-    let mut slow = Slow::listening().await;
-    let mut line = slow.line();
-    let asked = given_up(&mut line, &mut slow, pre_vote(5), Late::Serves).await;
-    assert_eq!(asked, "pre-vote 5");
-    for round in 2..5 {
-        let asked = line.ask(pre_vote(5), LIMIT, Late::Serves);
-        let given_up = clock::timeout(Duration::from_millis(5), asked).await;
-        assert!(given_up.is_err(), "round {round}: nobody answered");
+    let line = slow.line();
+    let mut calls = Vec::new();
+    for round in 1..=3 {
+        let line = line.clone();
+        calls.push(tokio::spawn(async move {
+            line.call_with_retry(&pre_vote(round), LIMIT).await
+        }));
+        assert_eq!(slow.asked().await, format!("pre-vote {round}"));
     }
-    slow.answers(7);
-    let reply = line.ask(pre_vote(5), LIMIT, Late::Serves).await;
-    assert_eq!(term(reply), 7);
-    assert!(slow.asked.try_recv().is_err(), "it was asked again");
-    assert_eq!(slow.connections.load(Ordering::SeqCst), 1);
-}
-
-#[tokio::test]
-async fn a_late_answer_is_not_that_of_another_question() {
-    let mut slow = Slow::listening().await;
-    let mut line = slow.line();
-    given_up(&mut line, &mut slow, pre_vote(5), Late::Serves).await;
-    slow.answers(7);
-    slow.answers(8);
-    let reply = line.ask(pre_vote(6), LIMIT, Late::Serves).await;
-    assert_eq!(term(reply), 8);
-    assert_eq!(slow.asked().await, "pre-vote 6");
-    assert_eq!(slow.connections.load(Ordering::SeqCst), 1);
+    for (round, call) in (1..).zip(calls) {
+        slow.answers(round);
+        assert_eq!(term(call.await.expect("no panic")), round);
+    }
+    slow.answers(4);
+    assert_eq!(term(line.call(&heartbeat(), LIMIT).await), 4);
+    assert_eq!(slow.connections.load(Ordering::SeqCst), 3);
 }
 
 /// After the timeout, the next call uses a new connection.
 #[tokio::test]
 async fn a_connection_that_outlives_the_limit_is_not_used_again() {
     let mut slow = Slow::listening().await;
-    let mut line = slow.line();
+    let line = slow.line();
     slow.answers(1);
-    assert_eq!(term(line.ask(pre_vote(5), LIMIT, Late::Serves).await), 1);
+    assert_eq!(term(line.call_with_retry(&pre_vote(5), LIMIT).await), 1);
     let silent = line
-        .ask(pre_vote(6), Duration::from_millis(20), Late::Serves)
+        .call_with_retry(&pre_vote(6), Duration::from_millis(20))
         .await;
     assert_eq!(
         silent.expect_err("nobody answers").kind(),
@@ -225,7 +185,7 @@ async fn a_connection_that_outlives_the_limit_is_not_used_again() {
     // The first reply goes to the abandoned connection.
     slow.answers(2);
     slow.answers(3);
-    assert_eq!(term(line.ask(pre_vote(6), LIMIT, Late::Serves).await), 3);
+    assert_eq!(term(line.call_with_retry(&pre_vote(6), LIMIT).await), 3);
     assert_eq!(slow.connections.load(Ordering::SeqCst), 2);
     let asked = [slow.asked().await, slow.asked().await, slow.asked().await];
     assert_eq!(asked, ["pre-vote 5", "pre-vote 6", "pre-vote 6"]);
@@ -235,62 +195,14 @@ async fn a_connection_that_outlives_the_limit_is_not_used_again() {
 #[tokio::test]
 async fn a_peer_that_was_restarted_is_asked_on_a_new_connection() {
     let slow = Slow::listening().await;
-    let mut line = slow.line();
+    let line = slow.line();
     slow.answers(1);
-    assert_eq!(term(line.ask(pre_vote(5), LIMIT, Late::Serves).await), 1);
+    assert_eq!(term(line.call_with_retry(&pre_vote(5), LIMIT).await), 1);
     slow.restarts().await;
     slow.answers(2);
-    assert_eq!(term(line.ask(pre_vote(6), LIMIT, Late::Serves).await), 2);
+    assert_eq!(term(line.call_with_retry(&pre_vote(6), LIMIT).await), 2);
     slow.restarts().await;
     slow.answers(3);
-    assert_eq!(term(line.ask(heartbeat(), LIMIT, Late::Useless).await), 3);
+    assert_eq!(term(line.call_with_retry(&heartbeat(), LIMIT).await), 3);
     assert_eq!(slow.connections.load(Ordering::SeqCst), 3);
-}
-
-/// A follower with a stalled disk still receives heartbeats.
-#[tokio::test]
-async fn a_heartbeat_overtakes_those_that_are_not_answered() {
-    let mut slow = Slow::listening().await;
-    let mut line = slow.line();
-    for sent in 1..=4 {
-        let asked = given_up(&mut line, &mut slow, heartbeat(), Late::Overtaken).await;
-        assert_eq!(asked, "heartbeat");
-        assert_eq!(slow.connections.load(Ordering::SeqCst), sent);
-    }
-    (1..=4).for_each(|term| slow.answers(term));
-    while !line.overtaken.iter().all(|asked| asked.answer.is_finished()) {
-        tokio::task::yield_now().await;
-    }
-    // Late replies are noticed at the next call.
-    let asked = given_up(&mut line, &mut slow, heartbeat(), Late::Overtaken).await;
-    assert_eq!(asked, "heartbeat");
-    assert!(line.late >= 3, "the last may not have come yet");
-    slow.answers(5);
-    // Their connections are reused, and no more are opened.
-    for term in 6..10 {
-        slow.answers(term);
-        assert!(line.ask(heartbeat(), LIMIT, Late::Overtaken).await.is_ok());
-        assert_eq!(slow.asked().await, "heartbeat");
-        assert_eq!(line.late, 0);
-    }
-    assert!(line.overtaken.is_empty());
-    assert_eq!(slow.connections.load(Ordering::SeqCst), 4);
-}
-
-/// A peer that completes no handshake gets one call at a time.
-#[tokio::test]
-async fn a_peer_that_is_not_there_is_not_overwhelmed() {
-    // The listener never accepts, so only the kernel responds.
-    let listener = net::listen("127.0.0.1:0").await.expect("a port");
-    let raft = listener.local_addr().expect("an address").to_string();
-    let peer = Peer {
-        raft,
-        ..Peer::default()
-    };
-    let mut line = Line::new(caller(), "n2".parse().expect("a name"), peer);
-    for _ in 0..5 {
-        let asked = line.ask(heartbeat(), LIMIT, Late::Overtaken);
-        assert!(clock::timeout(Duration::from_millis(5), asked).await.is_err());
-        assert!(line.overtaken.is_empty());
-    }
 }

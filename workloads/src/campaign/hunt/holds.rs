@@ -40,7 +40,7 @@ pub(super) fn calls(plan: &mut Timeline<'_>) -> Option<()> {
 
 /// Plans a sweep over the file calls that an operator action causes. Successive runs take the actions in turn.
 pub(super) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
-    let actions = Some(actions(plan)).filter(|_| !plan.space.has_crash_states)?;
+    let actions = (!plan.space.has_crash_states).then(|| actions(plan))?;
     let action = &actions[plan.round.checked_rem(actions.len())?];
     sweep_calls(plan, During::Action(action.label()), target(action)?)
 }

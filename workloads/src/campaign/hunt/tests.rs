@@ -640,7 +640,7 @@ fn faults_grow_until_they_outlast_a_slow_failover() {
         let length = entry.experiment.length.0.as_millis() as u64;
         if entry.experiment.scenario == Scenario("failover") {
             entry.observation.failover_ms = (length > 12_000).then_some(12_000);
-            entry.observation.stalled_ms = Some(length).filter(|_| length <= 12_000);
+            entry.observation.stalled_ms = (length <= 12_000).then_some(length);
         } else {
             entry.observation.failover_ms = None;
         }

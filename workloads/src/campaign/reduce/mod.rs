@@ -161,7 +161,7 @@ fn stated_cause(folder: &Path) -> Option<String> {
     let results: serde_json::Value =
         serde_json::from_slice(&fs::read(folder.join("results.json")).ok()?).ok()?;
     let is_stated = results["diagnosis"]["cause"].as_str()? != "cannot-tell";
-    Some(results["cause"]["sentence"].as_str()?.to_owned()).filter(|_| is_stated)
+    is_stated.then_some(results["cause"]["sentence"].as_str()?.to_owned())
 }
 
 fn make(folder: &Path) -> Result<PathBuf> {

@@ -16,8 +16,10 @@ use crate::system::{Outcome, System};
 
 /// The key of the write to a paused node.
 pub(super) const KEY: &str = "doctor-stopped";
-/// How long the doctor keeps reading the key after the node resumes, to see whether the write took effect.
+/// How long the doctor keeps reading the key once the resumed node answers, to see whether the write took effect.
 const WINDOW: Duration = Duration::from_secs(1);
+/// How long the resumed node may take to answer a read.
+const RESUMED: Duration = Duration::from_secs(10);
 
 /// The finding for a write to a paused node that failed with `error`. Call it once the node has resumed.
 pub(super) async fn failed_while_paused(
@@ -34,8 +36,13 @@ pub(super) async fn failed_while_paused(
         ));
     }
     let (read, resumed) = (Invocation::new("get", KEY, Value::Nil), Instant::now());
-    while resumed.elapsed() < WINDOW {
-        if client.invoke(system, node, &read).await == Outcome::told(Value::Int(1)) {
+    let mut answered: Option<Instant> = None;
+    while answered.map_or(resumed.elapsed() < RESUMED, |at| at.elapsed() < WINDOW) {
+        let outcome = client.invoke(system, node, &read).await;
+        if matches!(outcome, Outcome::Ok { .. }) {
+            answered.get_or_insert_with(Instant::now);
+        }
+        if outcome == Outcome::told(Value::Int(1)) {
             let advice = "respond with `info` unless the request was certainly not sent";
             return Some(Complaint::new(
                 "client",

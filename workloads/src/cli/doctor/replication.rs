@@ -113,7 +113,7 @@ pub(super) async fn examine(
                 .invoke(system, writer.client, &Invocation::new("set", key, value.clone()))
                 .await;
             row("·", &format!("set on {}", writer.id), shown(&written));
-            let wanted = Some(&value).filter(|_| matches!(written, Outcome::Ok { .. }));
+            let wanted = matches!(written, Outcome::Ok { .. }).then_some(&value);
             for reader in readers {
                 match read_back(system, client, reader, &get, wanted).await {
                     Outcome::Ok {

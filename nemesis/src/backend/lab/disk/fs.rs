@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
-    BsdFileFlags, Errno as FuseErrno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyOpen, ReplyStatfs, ReplyWrite,
-    ReplyXattr, Request, TimeOrNow, WriteFlags,
+    Errno as FuseErrno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
+    INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr,
+    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyOpen, ReplyStatfs,
+    ReplyWrite, ReplyXattr, Request, SecurityContext, SetAttr, TimeOrNow, WriteFlags, XattrFlags,
 };
 use nix::errno::Errno;
 use nix::libc;
@@ -343,10 +343,10 @@ impl State {
         }
         let current = &self.model.live().node(inode)?.attributes;
         let mut attributes = current.clone();
-        attributes.mode = wanted.mode.map_or(current.mode, |mode| permissions(mode, 0));
+        attributes.mode = wanted.mode.map_or(current.mode, |mode| mode.bits());
         attributes.uid = wanted.uid.unwrap_or(current.uid);
         attributes.gid = wanted.gid.unwrap_or(current.gid);
-        let time = match wanted.modified {
+        let time = match wanted.mtime {
             Some(TimeOrNow::SpecificTime(time)) => Some(unix_ns(time)),
             None if wanted.size.is_none() => None,
             _ => Some(now_ns()),
@@ -583,15 +583,6 @@ pub(super) fn on_own_thread(serve: impl FnOnce() + Send + 'static) {
     }
 }
 
-/// What `setattr` may change.
-struct SetAttr {
-    mode: Option<u32>,
-    uid: Option<u32>,
-    gid: Option<u32>,
-    size: Option<u64>,
-    modified: Option<TimeOrNow>,
-}
-
 fn empty(done: Result<(), Errno>, reply: ReplyEmpty) {
     match done {
         Ok(()) => reply.ok(),
@@ -616,14 +607,16 @@ fn extended(value: Result<Vec<u8>, Errno>, size: u32, reply: ReplyXattr) {
     }
 }
 
-fn permissions(mode: u32, umask: u32) -> u16 {
-    (mode & 0o7777 & !umask) as u16
+fn permissions(mode: Mode, umask: Mode) -> u16 {
+    (mode - umask).bits()
 }
 
 impl Filesystem for Fs {
     fn init(&mut self, _request: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
         // Otherwise the kernel asks for the attribute `security.capability` before every write.
         let _ = config.add_capabilities(InitFlags::FUSE_HANDLE_KILLPRIV_V2);
+        // Direct writes must arrive one by one, in order: the disk may answer one with fewer bytes, as a full disk does.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         // Use the largest write size that the kernel allows.
         if let Err(most) = config.set_max_write(1 << 20) {
             let _ = config.set_max_write(most);
@@ -645,31 +638,15 @@ impl Filesystem for Fs {
         &self,
         request: &Request,
         inode: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        _accessed: Option<TimeOrNow>,
-        modified: Option<TimeOrNow>,
-        _changed: Option<SystemTime>,
+        wanted: SetAttr,
         _handle: Option<FileHandle>,
-        _created: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let _caller = Caller::enter(request.pid());
-        let wanted = SetAttr {
-            mode,
-            uid,
-            gid,
-            size,
-            modified,
-        };
         let mut state = self.0.state.lock();
         let is_shorter = |size: u64| state.attr(inode.0).is_ok_and(|attr| size < attr.size);
-        if !(state.gate.is_active() && size.is_some_and(is_shorter)) {
+        if !(state.gate.is_active() && wanted.size.is_some_and(is_shorter)) {
             return attributes(state.set(inode.0, &wanted), reply);
         }
         drop(state);
@@ -693,21 +670,24 @@ impl Filesystem for Fs {
 
     fn mknod(
         &self,
-        request: &Request,
+        _request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        kind: FileType,
+        mode: Mode,
+        umask: Mode,
         _device: u32,
+        owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let kind = match mode & libc::S_IFMT {
-            libc::S_IFREG => Kind::File(Pages::default()),
-            libc::S_IFIFO => Kind::Fifo,
-            libc::S_IFSOCK => Kind::Socket,
+        let kind = match kind {
+            FileType::RegularFile => Kind::File(Pages::default()),
+            FileType::NamedPipe => Kind::Fifo,
+            FileType::Socket => Kind::Socket,
             _ => return reply.error(errno(self.0.state.lock().refuse("device files", Errno::EPERM))),
         };
-        let node = Node::new(kind, permissions(mode, umask), request.uid(), request.gid());
+        let node = Node::new(kind, permissions(mode, umask), owner.uid, owner.gid);
         self.entry(reply, |state| state.make(parent, name, node));
     }
 
@@ -716,12 +696,14 @@ impl Filesystem for Fs {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
+        owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let _caller = Caller::enter(request.pid());
-        let node = Node::folder(permissions(mode, umask), request.uid(), request.gid());
+        let node = Node::folder(permissions(mode, umask), owner.uid, owner.gid);
         self.entry(reply, |state| state.make(parent, name, node));
     }
 
@@ -744,9 +726,18 @@ impl Filesystem for Fs {
         empty(self.0.state.lock().remove(entry_in(parent, name)), reply);
     }
 
-    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
+    fn symlink(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        owner: Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let _caller = Caller::enter(request.pid());
-        let node = Node::new(Kind::Link(target.to_owned()), 0o777, request.uid(), request.gid());
+        let node = Node::new(Kind::Link(target.to_owned()), 0o777, owner.uid, owner.gid);
         self.entry(reply, |state| state.make(parent, name, node));
     }
 
@@ -758,6 +749,7 @@ impl Filesystem for Fs {
         to_parent: INodeNo,
         to_name: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let _caller = Caller::enter(request.pid());
@@ -778,7 +770,14 @@ impl Filesystem for Fs {
         self.entry(reply, |state| state.link(inode.0, entry_in(parent, name)));
     }
 
-    fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        flags: OpenFlags,
+        _kill_suid_gid: bool,
+        reply: ReplyOpen,
+    ) {
         let _caller = Caller::enter(request.pid());
         let mut state = self.0.state.lock();
         if let Err(error) = state.model.live().node(inode.0) {
@@ -800,15 +799,16 @@ impl Filesystem for Fs {
         inode: INodeNo,
         name: &OsStr,
         value: &[u8],
-        flags: i32,
+        flags: XattrFlags,
         _position: u32,
+        _kill_sgid: bool,
         reply: ReplyEmpty,
     ) {
         empty(
             self.0
                 .state
                 .lock()
-                .set_extended(inode.0, name, Some(value), flags),
+                .set_extended(inode.0, name, Some(value), flags.bits()),
             reply,
         );
     }
@@ -873,17 +873,20 @@ impl Filesystem for Fs {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        flags: i32,
+        mode: Mode,
+        umask: Mode,
+        flags: OpenFlags,
+        _kill_suid_gid: bool,
+        owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let _caller = Caller::enter(request.pid());
         let mut state = self.0.state.lock();
-        let node = Node::file(permissions(mode, umask), request.uid(), request.gid());
+        let node = Node::file(permissions(mode, umask), owner.uid, owner.gid);
         let made = state
             .make(parent, name, node)
-            .inspect(|attr| state.opened(attr.ino.0, flags));
+            .inspect(|attr| state.opened(attr.ino.0, flags.0));
         match made {
             Ok(attr) => {
                 reply.created(
@@ -1094,12 +1097,15 @@ impl Filesystem for Fs {
         _handle: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let _caller = Caller::enter(request.pid());
         empty(
-            self.0.state.lock().fallocate(inode.0, offset, length, mode),
+            self.0
+                .state
+                .lock()
+                .fallocate(inode.0, offset, length, mode.bits()),
             reply,
         );
     }

@@ -46,7 +46,7 @@ impl Module {
         let path = &mapping.path;
         let read = || {
             let is_loader = symbols::base_name(path).starts_with("ld-");
-            let read = |symbols: &Symbols<'_>| Self::read(symbols, Some(pattern).filter(|_| !is_loader));
+            let read = |symbols: &Symbols<'_>| Self::read(symbols, (!is_loader).then_some(pattern));
             let is_needed = is_loader || !symbols::is_runtime(path);
             Arc::new(
                 is_needed
