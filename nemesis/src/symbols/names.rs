@@ -97,12 +97,7 @@ pub(crate) fn plain_name(name: &str) -> String {
         None => format!("<{}>::", &parts[2]),
     });
     let (mut plain, mut depth) = (String::new(), 0);
-    for letter in CLOSURE
-        .replace_all(&name, "{closure}")
-        .replace("->", "")
-        .replace("::<", "<")
-        .chars()
-    {
+    for letter in name.replace("->", "").replace("::<", "<").chars() {
         match letter {
             // Generic arguments follow a name. Other brackets only enclose a type.
             '<' if depth > 0 || plain.ends_with(|it: char| it.is_alphanumeric() || it == '_') => depth += 1,
@@ -111,7 +106,11 @@ pub(crate) fn plain_name(name: &str) -> String {
             _ => plain.extend((depth == 0).then_some(letter)),
         }
     }
-    plain
+    // Most names have no closure, and the search is slow.
+    match plain.contains("{closure") {
+        true => CLOSURE.replace_all(&plain, "{closure}").into_owned(),
+        false => plain,
+    }
 }
 
 /// The module whose `impl` block holds a Rust method, if the demangled name starts with it (legacy) or omits it (v0).

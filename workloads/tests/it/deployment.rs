@@ -94,7 +94,7 @@ fn an_action_that_never_succeeds_leaves_the_run_unknown() {
     let dir = folder();
     let (code, text, _) = run(
         dir.path(),
-        "--nodes 2 --workload create --time-limit 3s --nemesis note,broken",
+        "--nodes 2 --workload create --time-limit 6s --nemesis note,broken",
     );
     assert_eq!(code, Some(2), "{text}");
     assert!(

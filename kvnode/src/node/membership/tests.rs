@@ -13,6 +13,7 @@ use crate::cli::NodeArgs;
 use crate::env::fs::RealDisk;
 use crate::env::net;
 use crate::node::service::Service;
+use crate::raft::Entry;
 use crate::raft::data_dir::DataDir;
 use crate::raft::hooks::Seams;
 use crate::rpc::appended::Appended;
@@ -44,14 +45,14 @@ struct Held {
     half_way: Arc<AtomicBool>,
 }
 
-/// Whether the request carries the second, final step of a change that promotes n4.
-fn ends_the_change(request: &AppendEntriesRequest<TypeConfig>) -> bool {
-    request.entries.iter().any(|entry| match &entry.payload {
+/// Whether the entry is the second, final step of a change that promotes n4.
+fn ends_the_change(entry: &Entry) -> bool {
+    match &entry.payload {
         EntryPayload::Membership(members) => {
             matches!(&members.get_joint_config()[..], [voters] if voters.contains(&name(4)))
         }
         _ => false,
-    })
+    }
 }
 
 impl Service for Held {
@@ -69,17 +70,24 @@ impl Service for Held {
 
     async fn append_entries(
         self: &Arc<Self>,
-        request: AppendEntriesRequest<TypeConfig>,
+        mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<Appended, String> {
         self.sent.fetch_add(1, Ordering::SeqCst);
         let mut gate = self.gate.clone();
         gate.wait_for(|open| *open)
             .await
             .map_err(|error| error.to_string())?;
-        if self.half_way.load(Ordering::SeqCst) && ends_the_change(&request) {
-            return Err("not this half".to_owned());
-        }
-        self.node.append_entries(request).await
+        let second = request.entries.iter().position(ends_the_change);
+        let Some(second) = second.filter(|_| self.half_way.load(Ordering::SeqCst)) else {
+            return self.node.append_entries(request).await;
+        };
+        // A node that lags gets both steps in one request, and accepts the first.
+        request.entries.truncate(second);
+        let last = request.entries.last().ok_or("not this half")?.log_id;
+        Ok(match self.node.append_entries(request).await? {
+            Appended::Success => Appended::PartialSuccess(Some(last)),
+            refused => refused,
+        })
     }
 }
 
@@ -344,11 +352,18 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
 /// A node that votes in only the new half does not count as added.
 #[tokio::test]
 async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
-    let cluster = Cluster::begun(3, 1).await;
+    let cluster = Cluster::begun(3, 2).await;
     cluster.gate.send_replace(true);
     let first = cluster.leader().await;
     cluster.half_way.store(true, Ordering::SeqCst);
-    let asked = in_background(&first, cluster.add(4));
+    // One more voter needs no joint membership, but two do.
+    let new = BTreeMap::from([4, 5].map(|number| (name(number), cluster.members[&name(number)].clone())));
+    let (leader, change) = (first.clone(), ChangeMembers::AddVoters(new));
+    let asked = tokio::spawn(async move {
+        Basis::now(&leader)?
+            .change(&leader, change, Departing::Stay)
+            .await
+    });
     let joint = |node: &Arc<Node>| {
         let metrics = node.metrics();
         metrics.committed_membership_config.get_joint_config().len() == 2
@@ -379,6 +394,6 @@ async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
     cluster.half_way.store(false, Ordering::SeqCst);
     assert_eq!(carry_out(&successor, cluster.add(4)).await, Ok(()));
     let config = successor.metrics().membership_config;
-    let wanted = BTreeSet::from([1, 2, 3, 4].map(name));
+    let wanted = BTreeSet::from([1, 2, 3, 4, 5].map(name));
     assert_eq!(*config.get_joint_config(), [wanted]);
 }

@@ -127,9 +127,11 @@ fn matching(symbols: &Symbols<'_>, symbol: &Symbol<'_>, pattern: &str, plain: &s
     if symbols::is_rust(symbol.mangled) {
         (compared.name, pattern) = (symbols::plain_name(&function.name), plain);
     }
-    let is_standard = symbols::is_standard_symbol(symbol.mangled, &compared.name, function.file.as_deref());
-    if let Some(module) = symbols::impl_module(symbol.mangled).filter(|_| !compared.matches(pattern)) {
-        compared.name = format!("{module}::");
+    if symbols::is_standard_symbol(symbol.mangled, &compared.name, function.file.as_deref()) {
+        return None;
     }
-    (compared.matches(pattern) && !is_standard).then_some(function)
+    if !compared.matches(pattern) {
+        compared.name = format!("{}::", symbols::impl_module(symbol.mangled)?);
+    }
+    compared.matches(pattern).then_some(function)
 }
