@@ -44,10 +44,10 @@ impl Leader {
     }
 
     /// Whether the follower acknowledges these entries, or a heartbeat if there are none.
-    async fn appends(&mut self, entries: Vec<Entry>) -> bool {
+    async fn appends(&mut self, prev_log_id: Option<LogId>, entries: Vec<Entry>) -> bool {
         let request = AppendEntriesRequest {
             vote: vote(),
-            prev_log_id: None,
+            prev_log_id,
             entries,
             leader_commit: None,
         };
@@ -55,8 +55,8 @@ impl Leader {
         matches!(self.reply().await, Reply::Append(Appended::Success))
     }
 
-    async fn is_followed(&mut self) {
-        let heartbeats = async { while !self.appends(Vec::new()).await {} };
+    async fn is_followed(&mut self, last: Option<LogId>) {
+        let heartbeats = async { while !self.appends(last, Vec::new()).await {} };
         clock::timeout(crate::TIMEOUT, heartbeats)
             .await
             .expect("a heartbeat is acknowledged");
@@ -90,10 +90,10 @@ fn with_hanging_follower(test: impl AsyncFnOnce(&mut Leader, &dyn Fn())) {
         leader.send(&hello).await;
         let welcome = frame::read(&mut leader.stream).await.expect("a frame");
         assert!(matches!(welcome, Some(Welcome::Ready { .. })), "{welcome:?}");
-        leader.is_followed().await;
+        leader.is_followed(None).await;
         let hangs = place.folder.path().join(HANGS);
         fs::create(&hangs).expect("a file");
-        assert!(!leader.appends(vec![Entry::new_blank(at(0))]).await);
+        assert!(!leader.appends(None, vec![Entry::new_blank(at(0))]).await);
         test(&mut leader, &|| fs::remove(&hangs).expect("the file is removed")).await;
     });
 }
@@ -123,11 +123,12 @@ pub(crate) fn a_snapshot_is_acknowledged_only_once_the_log_is_flushed() {
     });
 }
 
-/// A documented limit: without a majority of working disks, the leader cannot confirm reads either.
-pub(crate) fn a_heartbeat_waits_for_the_entries_before_it() {
+/// The leader can thus confirm reads, but does not learn that the entry is safe.
+pub(crate) fn a_heartbeat_waits_only_for_the_entry_that_it_names() {
     with_hanging_follower(async |leader, resume| {
-        assert!(!leader.appends(Vec::new()).await);
+        leader.is_followed(None).await;
+        assert!(!leader.appends(Some(at(0)), Vec::new()).await);
         resume();
-        leader.is_followed().await;
+        leader.is_followed(Some(at(0))).await;
     });
 }

@@ -58,8 +58,8 @@ fn main() -> ExitCode {
             follower::a_snapshot_is_acknowledged_only_once_the_log_is_flushed,
         ),
         (
-            "a_heartbeat_waits_for_the_entries_before_it",
-            follower::a_heartbeat_waits_for_the_entries_before_it,
+            "a_heartbeat_waits_only_for_the_entry_that_it_names",
+            follower::a_heartbeat_waits_only_for_the_entry_that_it_names,
         ),
     ];
     let trials = tests.map(|(name, test)| {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use checker::history::Value;
+use nemesis::backend::lab::startup_clock;
 use nemesis::{Backend, NodeId};
 
 use super::{Cluster, LeaderProber, Member};
@@ -28,7 +29,7 @@ impl Cluster {
         let mut previous = NodeId::numbered(1);
         for node in deferred {
             if let Some(member) = self.serving().iter().find(|member| member.id == previous) {
-                let ready = self.await_member(system, client, member, within, Instant::now() + within);
+                let ready = self.await_member(system, client, member, within, startup_clock() + within);
                 ready.await.map_err(|error| {
                     anyhow::anyhow!("{error:#}\n{node} was waiting for it; if a node is ready only once the others run, set `start_in_turn = false` in [node]")
                 })?;

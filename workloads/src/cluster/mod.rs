@@ -39,6 +39,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use nemesis::backend::lab::startup_clock;
 use nemesis::control::cluster_file::{self, BackendKind, ClusterFile};
 use nemesis::fault::node::ClusterNode;
 use nemesis::{Nemesis, NodeId, Rejoin, Ticker, control};
@@ -296,7 +297,7 @@ impl Cluster {
     ) -> Result<()> {
         self.start_in_turn(system, client, within).await?;
         self.await_roles(within).await?;
-        let deadline = Instant::now() + within;
+        let deadline = startup_clock() + within;
         for member in self.serving() {
             self.await_member(system, client, member, within, deadline)
                 .await?;
@@ -310,7 +311,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until `member` is ready. `within` is the total time allowed, and `deadline` is when that time expires.
+    /// Waits until `member` is ready. `within` is the total time allowed, and `deadline` is when that time expires
+    /// on [`startup_clock`].
     async fn await_member(
         &self,
         system: &System,
@@ -339,7 +341,7 @@ impl Cluster {
             if is_due && self.has_exited(&member.id).await? {
                 bail!(self.not_ready(system, member, "exited before it was ready", &last));
             }
-            let is_late = Instant::now() > deadline;
+            let is_late = startup_clock() > deadline;
             if let Some(why) = self.programs.as_ref().and_then(|it| it.unusable(is_late)) {
                 bail!(why);
             }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use nemesis::backend::lab::startup_clock;
 use nemesis::os::node_log::RESTART_LINE;
 use nemesis::{NodeId, RestartPolicy};
 use parking_lot::Mutex;
@@ -112,20 +113,20 @@ impl Cluster {
     pub(super) async fn await_roles(&self, within: Duration) -> Result<()> {
         let scripts = std::mem::take(&mut *self.roles.after_start.lock());
         for (node, script) in scripts {
-            let deadline = Instant::now() + within;
+            let deadline = startup_clock() + within;
             while let Err(why) = script.run(within).await {
                 self.require_alive(&self.members).await?;
-                if Instant::now() > deadline {
+                if startup_clock() > deadline {
                     bail!("`after_start` of node {node} did not succeed within {within:?}: {why}");
                 }
                 tokio::time::sleep(RETRY).await;
             }
         }
-        let deadline = Instant::now() + within;
+        let deadline = startup_clock() + within;
         for (node, probe) in &self.roles.probes {
             while let Some(why) = probe.failure().await {
                 self.require_alive(&self.members).await?;
-                if Instant::now() > deadline {
+                if startup_clock() > deadline {
                     self.absent.lock().insert(node.clone(), true);
                     let log = self.log_tail(node);
                     bail!("node {node} was not ready within {within:?} ({why}); its last log lines:{log}");

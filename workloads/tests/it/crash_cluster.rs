@@ -113,7 +113,9 @@ fn leftover_file_that_harms_only_the_next_snapshot_is_found() {
         &format!("{} --scenario busy", crash(dir, &system, (save, &exit))),
         1,
     );
-    assert!(out.contains("(create `snapshot.new`) and call"), "{out}");
+    // If another node exits first, the window starts at a later call on that file.
+    let window = regex_lite::Regex::new(r"between call \d+ \(\w+ `snapshot.new`[^)]*\) and call").unwrap();
+    assert!(window.is_match(&out), "{out}");
 }
 
 #[test]

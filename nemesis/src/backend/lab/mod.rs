@@ -76,6 +76,7 @@ pub use replies::Replies;
 pub use spec::{Commands, DiskSpec, Forwarding, Launch, NodeSpec};
 pub use tap::{Fate, OnPacket, TappedPacket};
 pub use tcp::split_tcp;
+pub use tracer::delay::startup_clock;
 
 /// The maximum number of nodes in the lab's network.
 pub const MAX_NODES: usize = 250;

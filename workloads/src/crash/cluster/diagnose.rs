@@ -85,16 +85,17 @@ impl ClusterExplorer<'_> {
                 (point, losses) = (own, own_losses);
             }
         }
+        // Nodes do the same things at nearly the same time, so the exit of another node says nothing about these calls.
+        let culprit = restarter.exited.filter(|_| !screens);
         let fails = |restarter: &mut Restarter<'_>, point, losses: &[Loss]| {
             let violation = self
                 .has_time()
                 .then(|| self.test(restarter, (point, losses), screens));
-            anyhow::Ok(
-                violation
-                    .transpose()?
-                    .flatten()
-                    .is_some_and(|it| it.symptom == symptom),
-            )
+            let is_same = violation
+                .transpose()?
+                .flatten()
+                .is_some_and(|it| it.symptom == symptom);
+            anyhow::Ok(is_same && culprit.is_none_or(|node| restarter.exited == Some(node)))
         };
         let smaller = minimised(&losses, |losses| fails(restarter, point, losses))?;
         if (point, &smaller) != (group.cause.point, &group.cause.state)

@@ -4,6 +4,7 @@
 //! breakpoints of its functions again. The tracer is a thread of this process. If that thread ends, the kernel kills
 //! the traced processes, so that no process keeps running with breakpoints that nothing handles.
 
+pub(super) mod delay;
 mod points;
 mod process;
 mod session;

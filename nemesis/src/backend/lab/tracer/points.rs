@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::delay::uncounted;
 use super::stack_check::StackCheck;
 use crate::fault::function::Function;
 use crate::os::ptrace::Mapping;
@@ -56,7 +57,7 @@ impl Module {
             )
         };
         let key = (path.clone(), mapping.inode, pattern.to_owned());
-        Arc::clone(CACHE.lock().entry(key).or_insert_with(read))
+        Arc::clone(CACHE.lock().entry(key).or_insert_with(|| uncounted(read)))
     }
 
     /// Finds the points of the functions that match `pattern`, and that of [`LOADER_HOOK`] if the file has it. The
