@@ -180,7 +180,8 @@ impl Service for Planted {
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<Appended, String> {
         let prev = request.prev_log_id.map(|log_id| log_id.index);
-        let lacks = prev > self.node.log.last_index();
+        // An empty log is spared, or the cluster would never form.
+        let lacks = self.node.log.last_index().is_some_and(|last| prev > Some(last));
         if self.has(Bug::AppendEntriesIgnoresPrev) && lacks && !request.entries.is_empty() {
             // Strip the request down to a heartbeat. Its success then acknowledges entries that were never stored.
             request.entries.clear();
