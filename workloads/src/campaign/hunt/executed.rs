@@ -38,7 +38,7 @@ pub(super) struct Executed {
 /// The fault that the diagnosis blames, or else the last one before the violation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Suspect {
-    /// Its family, or the name of its action.
+    /// Its family, or the name of its action or script.
     pub(super) label: String,
     /// The number of steps of the given plan up to and including it.
     pub(super) steps: usize,
@@ -74,8 +74,10 @@ impl Executed {
             // planned one.
             let is_hold = |step: &FaultStep| matches!(step.fault.kind, FaultKind::Hold { .. });
             course.holds.extend(is_hold(step).then(|| step.fault.clone()));
-            let is_same =
-                |other: &FaultStep| other.fault.kind == step.fault.kind || is_hold(other) && is_hold(step);
+            let is_same = |other: &FaultStep| match (&other.fault.kind, &step.fault.kind) {
+                (FaultKind::Storm { .. }, FaultKind::Script(_)) => true,
+                (planned, executed) => planned == executed || is_hold(other) && is_hold(step),
+            };
             let skipped = planned[course.steps..].iter().position(is_same);
             course.steps += skipped.map_or(0, |skipped| skipped + 1);
             let mut injected = Some(step.at.0);
@@ -92,8 +94,13 @@ impl Executed {
             if let Some(at) = injected.filter(|at| results["valid"] == false && (latest..=until).contains(at))
             {
                 latest = at;
+                // A storm is executed as a script with the name `storm`.
+                let label = match &step.fault.kind {
+                    FaultKind::Script(script) => script.name.clone(),
+                    _ => super::faults::plain(&step.fault).label(),
+                };
                 course.suspect = Some(Suspect {
-                    label: super::faults::plain(&step.fault).label(),
+                    label,
                     steps: course.steps,
                 });
             }
@@ -145,5 +152,16 @@ mod tests {
         let mut blamed = at(35.0);
         blamed["diagnosis"] = json!({"fault": {"from_ns": 1_000_400_000}});
         assert_eq!(suspect(blamed), Some(("kill".to_owned(), 1)));
+    }
+
+    #[test]
+    fn storm_is_the_suspect_although_it_is_executed_as_a_script() {
+        let step = |fault| FaultStep::new(Duration::ZERO, fault, Duration::from_secs(9));
+        let script = json!({"fault": "script", "name": "storm", "repeat": 1, "steps": [{"kill": "n1"}]});
+        let executed = [step(serde_json::from_value(script).expect("a script"))];
+        let planned = [step(named("storm").remove(0))];
+        let suspect = Executed::of(&planned, &executed, &json!({"valid": false})).suspect;
+        let label = planned[0].fault.label();
+        assert_eq!(suspect, Some(Suspect { label, steps: 1 }));
     }
 }
