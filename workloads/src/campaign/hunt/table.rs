@@ -59,6 +59,9 @@ pub(super) struct Row {
     pub(super) sizes: Sizes,
     /// Whether the row's first try should use the given workload instead of the main one.
     pub(super) prefers: fn(&Space, &Supported) -> bool,
+    /// Whether its first try draws no settings from `[vary]`. The system file's own settings make snapshots and
+    /// compactions quick, and other values may prevent them.
+    pub(super) keeps_settings: bool,
     /// A workload that needs this kind of stress is first tried with this row.
     pub(super) offers: Option<Stress>,
     /// The `--check-gap` and the `--quiet-period` of its runs.
@@ -81,6 +84,7 @@ const SCENARIO: Row = Row {
     style: Style::Plain,
     sizes: Sizes::Usual,
     prefers: |_, _| false,
+    keeps_settings: false,
     offers: None,
     check_gap: None,
     quiet_period: None,
@@ -143,12 +147,12 @@ static TABLE: &[Row] = {
         Row { name: "outage",        plan: Steps(scenarios::outage), style: Writes, sizes: UsualAndSingle, ..CLASSIC },
         Row { name: "restart",       plan: Steps(scenarios::restart), quiet_period: Some(scenarios::QUIET_PERIOD), ..CLASSIC },
         Row { name: "failover",      plan: Any(scenarios::failover), needs: Takeover, style: Readers, turns: failover_turns, is_continued: true, ..CLASSIC },
-        Row { name: "lagging",       plan: Steps(scenarios::lagging), needs: Replicas, style: Fill, offers: Some(Stress::Lag), ..CLASSIC },
+        Row { name: "lagging",       plan: Steps(scenarios::lagging), needs: Replicas, style: Fill, keeps_settings: true, offers: Some(Stress::Lag), ..CLASSIC },
         Row { name: "lull",          plan: Steps(scenarios::lull), needs: Replicas, quiet_period: Some(scenarios::QUIET_PERIOD), ..CLASSIC },
         Row { name: "survey",        plan: Steps(scenarios::survey), is_continued: true, ..SCENARIO },
         Row { name: "built-in",      plan: Any(described::built_in_scenario), needs: Takeover, style: Storm, prefers: Space::is_for_storms, ..ALONE },
         Row { name: "membership",    plan: Steps(scenarios::membership), ..SCENARIO },
-        Row { name: "actions",       plan: Steps(scenarios::actions), offers: Some(Stress::Actions), ..SCENARIO },
+        Row { name: "actions",       plan: Steps(scenarios::actions), keeps_settings: true, offers: Some(Stress::Actions), ..SCENARIO },
         Row { name: "clocks",        plan: Steps(scenarios::clocks), ..SCENARIO },
         Row { name: "clients",       plan: Steps(scenarios::clients), ..SCENARIO },
         Row { name: "network",       plan: Steps(scenarios::network), ..SCENARIO },
@@ -162,8 +166,9 @@ static TABLE: &[Row] = {
         Row { name: "tears",         plan: Steps(scenarios::tears), style: Fill, sizes: Single, prefers: |_, it| it.is_distinct && it.is_transactional(), ..SCENARIO },
         Row { name: "elections",     plan: Steps(scenarios::elections), needs: Replicas, style: Readers, ..SCENARIO },
         Row { name: "stragglers",    plan: Steps(scenarios::stragglers), needs: Replicas, style: Sparse, sizes: Largest, ..SCENARIO },
-        Row { name: "absence",       plan: Steps(scenarios::absence), needs: Replicas, style: Flood, offers: Some(Stress::Absence), prefers: |_, it| it.stress == Some(Stress::Absence), ..SCENARIO },
-        Row { name: "default",       plan: Any(scenarios::standard), sizes: OfRun, is_first: |space| space.config.own.is_some(), ..ALONE },
+        Row { name: "absence",       plan: Steps(scenarios::absence), needs: Replicas, style: Flood, keeps_settings: true, offers: Some(Stress::Absence), prefers: |_, it| it.stress == Some(Stress::Absence), ..SCENARIO },
+        // Its first try is the very run that a user gets from `workloads run`.
+        Row { name: "default",       plan: Any(scenarios::standard), sizes: OfRun, keeps_settings: true, is_first: |space| space.config.own.is_some(), ..ALONE },
         Row { name: "timeouts",      plan: Steps(timeouts::scenario), style: Idle, is_first: |space| space.lease_runs() > 0, turns: |space, _, _| space.lease_runs(), ..ALONE },
         // Try this early only if no leader is known. A system with a leader has more bugs in its replication protocol
         // than in the data formats that `exercise` tests.
@@ -173,8 +178,8 @@ static TABLE: &[Row] = {
         Row { name: "partitions",    plan: Steps(storms::partitions), sizes: Largest, ..STORM },
 
         Row { name: "exchanges",     plan: Steps(walks::exchanges), is_first: |_| true, turns: walks::exchange_turns, ..HOLD },
-        Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, ..STORM },
-        Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, is_first: |_| true, turns: |space, _, _| 1 + holds::action_count(space), ..CHECKED_SWEEP },
+        Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, keeps_settings: true, ..STORM },
+        Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, keeps_settings: true, is_first: |_| true, turns: |space, _, _| 1 + holds::action_count(space), ..CHECKED_SWEEP },
         Row { name: "interruptions", plan: Steps(holds::interruptions), turns: |space, _, _| holds::action_count(space), ..SWEEP },
         Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
         Row { name: "calls",         plan: Steps(holds::calls), style: Saves, ..SWEEP },

@@ -284,6 +284,18 @@ fn every_workload_and_scenario_has_a_turn_before_any_is_repeated() {
 }
 
 #[test]
+fn each_feature_is_tried_with_the_files_settings_before_the_rarer_scenarios() {
+    let past = all_once("--system etcd");
+    let first = |wanted: &dyn Fn(&Experiment) -> bool| past.iter().position(|it| wanted(&it.experiment));
+    let rarer = first(&|it| it.scenario == Scenario("relay") || it.scenario == Scenario("clients"));
+    for workload in ["lease", "watch", "watch-delete", "long-watch"] {
+        let place = first(&|it| it.workload == workload).expect(workload);
+        assert!(Some(place) < rarer, "{workload}");
+        assert!(past[place].experiment.load.param.is_empty(), "{workload}");
+    }
+}
+
+#[test]
 #[ignore = "needs FUSE"]
 fn classic_trials_come_first() {
     let past = runs("--system etcd", 16);

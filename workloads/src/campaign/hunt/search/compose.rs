@@ -15,7 +15,6 @@ use crate::campaign::hunt::load::{self, Style};
 use crate::campaign::hunt::pace::Pace;
 use crate::campaign::hunt::schedule::Tries;
 use crate::campaign::hunt::space::Supported;
-use crate::campaign::hunt::table::Sizes;
 use crate::campaign::hunt::timeline::{Timeline, log_uniform, whole_millis};
 use crate::campaign::hunt::{avoid, vary};
 use crate::config::storm;
@@ -102,8 +101,7 @@ impl<'a> Search<'a> {
         random: &mut Random,
     ) -> Option<Experiment> {
         let row = scenario.row();
-        // The first try of `default` is the very run that a user gets from `workloads run`.
-        let params = match is_varied || self.varies_settings && row.sizes != Sizes::OfRun {
+        let params = match is_varied || self.varies_settings && !row.keeps_settings {
             true => vary::draw(self.space, workload, random),
             false => Params::new(),
         };

@@ -70,17 +70,19 @@ fn tries(all: usize, first: usize, done: usize, turns: usize, retries: usize) ->
 }
 
 impl<'a> Search<'a> {
-    /// Returns the entries that the system allows. Rows marked `is_first` come first, and then the other entries,
-    /// cheapest first. Workloads whose feature another workload already covers come last.
+    /// Returns the entries that the system allows. Rows marked `is_first` come first. Next are the workloads that test a
+    /// feature of their own, because no other run can find its bugs, and then the other rows. Each of these two groups
+    /// begins with its cheapest entry. Workloads whose feature another workload already covers come last.
     pub(in crate::campaign::hunt) fn items(&self) -> Vec<Item<'a>> {
         let scenarios = Scenario::all().filter(|it| self.is_open(*it));
         let mut items = Vec::from_iter(scenarios.flat_map(|it| self.items_of(it)));
         let others = self.workloads().into_iter().skip(1);
         items.extend(others.filter_map(|it| self.item_of_workload(it)));
         items.sort_by_key(|it| match it.scenario {
-            Some(scenario) if !it.is_workload && (scenario.row().is_first)(self.space) => Duration::ZERO,
-            Some(_) => it.cost,
-            None => Duration::MAX,
+            Some(_) if it.is_workload => (1, it.cost),
+            Some(scenario) if (scenario.row().is_first)(self.space) => (0, Duration::ZERO),
+            Some(_) => (2, it.cost),
+            None => (3, Duration::ZERO),
         });
         items
     }
