@@ -64,6 +64,12 @@ fn stall_that_needs_a_fault_is_a_finding_although_it_looks_like_a_quota() {
 }
 
 #[test]
+fn control_that_fails_to_start_once_hides_no_stall() {
+    let out = restarted("flaky", 1);
+    assert!(out.contains("started once more"), "{out}");
+}
+
+#[test]
 fn refused_write_that_appears_after_a_restart_is_found() {
     let flags = "--workload write-once --nemesis kill-one --time-limit 8s --seed 1";
     exits(

@@ -6,6 +6,7 @@ MODE is `sound`, or one of these:
 
     small      correct, but rejects values above 30
     stuck      rejects every write after a restart, in the words of a quota
+    flaky      is like `stuck`, and does not start in the first control
     keeps      refuses its fifth write after a restart, but leaves it in the journal
     unsynced   never syncs
     racy       logs a data race, and lives on
@@ -27,6 +28,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 FOLDER, MODE, ADDRESS, FIRST = sys.argv[1:]
+# A control's data is in control/TEST/RUN/NODE/data.
+if MODE == "flaky" and Path(FOLDER).match("control/*/*/*/data") and len(os.listdir(Path(FOLDER).parents[2])) == 1:
+    sys.exit("this start fails")
 PORT = 8000
 PATH = Path(FOLDER, "journal")
 HAS_RESTARTED = PATH.exists()
@@ -59,7 +63,7 @@ def write(key, value):
         return 200, "saved"
     if MODE == "small" and int(value) > 30:
         return 422, "too large"
-    if MODE == "stuck" and HAS_RESTARTED:
+    if MODE in ("stuck", "flaky") and HAS_RESTARTED:
         return 429, "quota exceeded"
     print(f"\n{key} {value} .", file=journal, flush=True)
     if MODE != "unsynced":

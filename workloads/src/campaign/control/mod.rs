@@ -19,6 +19,7 @@ use crate::config::{RunSpec, Settings};
 use crate::finding::{Contrast, Control};
 use crate::judge::Request;
 use crate::runner::control::{save, save_contrast};
+use crate::verdict::Grade;
 
 /// Serves the requests of the run whose spec is on the standard input.
 pub(crate) fn serve() -> Result<()> {
@@ -113,6 +114,12 @@ impl Controls<'_> {
             spec: Some(spec),
             ..Job::default()
         };
+        // A cluster may fail to start by chance, which would leave the original's finding unconfirmed.
+        let first = self.attempts.run(&job, store, |_| ())?;
+        if first.code != Some(Grade::Broken.exit_code().into()) || self.attempts.interrupted() {
+            return Ok(first);
+        }
+        nemesis::say!("  the control has no verdict, so it is started once more");
         self.attempts.run(&job, store, |_| ())
     }
 }
