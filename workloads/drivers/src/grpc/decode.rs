@@ -18,7 +18,7 @@ use super::schema::Protos;
 const MOST_NESTED: usize = 8;
 
 #[derive(Deserialize)]
-struct Request {
+pub(super) struct Request {
     /// The call's path, `/package.Service/Method`. `None` if the call's headers were sent before the capture began.
     path: Option<String>,
     is_response: Option<bool>,
@@ -50,7 +50,7 @@ pub(crate) fn serve() -> Result<()> {
 
 /// Tries to decode `bytes` as each candidate type. Returns the message as JSON if exactly one type declares all the
 /// fields in it.
-fn decode(pool: &DescriptorPool, request: &Request, bytes: &[u8]) -> Option<String> {
+pub(super) fn decode(pool: &DescriptorPool, request: &Request, bytes: &[u8]) -> Option<String> {
     let decoded = candidates(pool, request)
         .into_iter()
         .map(|it| DynamicMessage::decode(it, bytes));
