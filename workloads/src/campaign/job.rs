@@ -19,6 +19,8 @@ pub(crate) struct Job {
     pub(crate) arguments: Vec<String>,
     /// How much of the budget must be left for it to start.
     pub(crate) estimate: Duration,
+    /// Once it has run this long, the confirmation of a finding waits for its end instead of cancelling it.
+    pub(crate) kept_after: Option<Duration>,
     /// The time after which it counts as hung and is killed.
     pub(crate) timeout: Duration,
     /// A shorter time limit for starting the run's cluster. `None` keeps the usual limit.

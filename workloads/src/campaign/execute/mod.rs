@@ -115,7 +115,7 @@ impl Executor<'_> {
                 .iter()
                 .position(|(review, run, ..)| *review == Review::Confirm && !is_among(&run.ran, &confirmed));
             if new_finding.is_some()
-                && pool.overdue_runs() == running.len()
+                && pool.can_give_way()
                 && running.iter().all(|(_, job, _)| self.has_time_for(job))
                 && !self.attempts.interrupted()
             {

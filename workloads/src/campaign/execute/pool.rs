@@ -71,6 +71,8 @@ struct Running {
     meter: Meter,
     /// The duration after which the run is overdue.
     patience: Duration,
+    /// See [`Job::kept_after`].
+    kept_after: Option<Duration>,
     /// Whether this run's resource usage is representative of the other runs. This is false for a job with its own
     /// results directory, such as a hunt's turn of crash states.
     is_typical: bool,
@@ -147,9 +149,18 @@ impl<'a> Pool<'a> {
     }
 
     /// How many of the runs in progress are overdue.
-    pub(super) fn overdue_runs(&self) -> usize {
+    fn overdue_runs(&self) -> usize {
         let is_overdue = |it: &&Running| it.meter.started.elapsed() > it.patience;
         self.running.values().filter(is_overdue).count()
+    }
+
+    /// Whether all runs in progress may be cancelled, to free the machine for a confirmation.
+    pub(super) fn can_give_way(&self) -> bool {
+        let is_kept = |it: &Running| {
+            it.kept_after
+                .is_some_and(|after| it.meter.started.elapsed() >= after)
+        };
+        self.overdue_runs() == self.running.len() && !self.running.values().any(is_kept)
     }
 
     pub(crate) fn is_running(&self, ticket: Ticket) -> bool {
@@ -182,6 +193,7 @@ impl<'a> Pool<'a> {
             label: job.label.clone(),
             meter: Meter::new(child.id()),
             patience: job.estimate.saturating_add(LEAST_OVERRUN.max(job.estimate / 2)),
+            kept_after: job.kept_after,
             is_typical: job.store.is_none(),
             load_began_s: None,
             alone_after: None,

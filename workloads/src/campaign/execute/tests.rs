@@ -33,6 +33,7 @@ impl Strategy for Scripted {
             let job = Job {
                 arguments: vec![command.to_owned(), name.to_owned()],
                 estimate: Duration::from_secs(seconds),
+                kept_after: (name == "kept").then_some(Duration::ZERO),
                 timeout: Duration::from_secs(100),
                 ..Job::default()
             };
@@ -182,6 +183,15 @@ fn new_finding_is_confirmed_without_waiting_for_an_overdue_run() {
         ("stalled", "code=1; finding=no-recovery", 0),
     ];
     assert_eq!(execute(2, &runs), (vec![("stalled", 1)], 1));
+}
+
+#[test]
+fn confirmation_waits_for_an_overdue_run_that_has_done_most_of_its_work() {
+    let runs = [
+        ("kept", "sleep 13", 0),
+        ("stalled", "code=1; finding=no-recovery", 0),
+    ];
+    assert_eq!(execute(2, &runs), (vec![("kept", 0), ("stalled", 1)], 0));
 }
 
 #[test]

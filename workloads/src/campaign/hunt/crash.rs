@@ -161,6 +161,8 @@ impl Planned {
         (budget >= self.shortest() && starts >= STARTS).then(|| Job {
             label: format!("{:38}", "crash states"),
             arguments,
+            // A cancelled turn loses all its work, which by then costs more than the wait for its end.
+            kept_after: Some(budget / 2),
             timeout: bound(budget * 2, LONGEST * 2),
             store: Some(out.join(FOLDER)),
             ..Job::default()
