@@ -19,7 +19,8 @@ pub(crate) struct Job {
     pub(crate) arguments: Vec<String>,
     /// How much of the budget must be left for it to start.
     pub(crate) estimate: Duration,
-    /// Once it has run this long, the confirmation of a finding waits for its end instead of cancelling it.
+    /// Once it has run this long, the confirmation of a finding waits for its end instead of cancelling it. If it is
+    /// cancelled earlier, it does not start again: its strategy makes a new job for the time that is left.
     pub(crate) kept_after: Option<Duration>,
     /// The time after which it counts as hung and is killed.
     pub(crate) timeout: Duration,

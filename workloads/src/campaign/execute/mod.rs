@@ -94,8 +94,8 @@ impl Executor<'_> {
         let mut running: Vec<(Ticket, Job, S::Pending)> = Vec::new();
         // Finished runs that must be repeated alone. No new run starts while this queue is not empty, so that the runs
         // in progress finish and leave the machine free. The exception is while a run is overdue: the machine
-        // will not be free until that run ends, so other runs may use it meanwhile. That exception does not apply if
-        // the queue has a new finding.
+        // will not be free until that run ends, so other runs may use it meanwhile. If the queue has a new finding,
+        // the exception applies only to a run that cannot be cancelled.
         let mut suspects: VecDeque<(Review, Finished, Job, S::Pending)> = VecDeque::new();
         // The runs that replace one without a verdict, and the signatures that a repetition alone has confirmed.
         let (mut retries, mut confirmed) = (Vec::new(), Vec::new());
@@ -120,9 +120,10 @@ impl Executor<'_> {
                 && !self.attempts.interrupted()
             {
                 pool.cancel(&Vec::from_iter(running.iter().map(|(ticket, ..)| *ticket)));
-                displaced.extend(running.drain(..).map(|(_, job, pending)| (job, pending)));
+                let cancelled = running.drain(..).map(|(_, job, pending)| (job, pending));
+                displaced.extend(cancelled.filter(|(job, _)| job.kept_after.is_none()));
             }
-            let may_overtake = new_finding.is_none() && pool.has_overdue_run();
+            let may_overtake = pool.has_kept_run() || new_finding.is_none() && pool.has_overdue_run();
             // A cluster may have failed to start by chance. Such a run is normally repeated alone. If another run is
             // overdue, retry it once without waiting, because the strategy may need the retry's result to choose the
             // next run.

@@ -156,11 +156,16 @@ impl<'a> Pool<'a> {
 
     /// Whether all runs in progress may be cancelled, to free the machine for a confirmation.
     pub(super) fn can_give_way(&self) -> bool {
+        self.overdue_runs() == self.running.len() && !self.has_kept_run()
+    }
+
+    /// Whether a confirmation must wait for a run that is too far along to be cancelled.
+    pub(super) fn has_kept_run(&self) -> bool {
         let is_kept = |it: &Running| {
             it.kept_after
                 .is_some_and(|after| it.meter.started.elapsed() >= after)
         };
-        self.overdue_runs() == self.running.len() && !self.running.values().any(is_kept)
+        self.running.values().any(is_kept)
     }
 
     pub(crate) fn is_running(&self, ticket: Ticket) -> bool {

@@ -33,7 +33,11 @@ impl Strategy for Scripted {
             let job = Job {
                 arguments: vec![command.to_owned(), name.to_owned()],
                 estimate: Duration::from_secs(seconds),
-                kept_after: (name == "kept").then_some(Duration::ZERO),
+                kept_after: match name {
+                    "kept" => Some(Duration::ZERO),
+                    "kept-later" => Some(Duration::MAX),
+                    _ => None,
+                },
                 timeout: Duration::from_secs(100),
                 ..Job::default()
             };
@@ -192,6 +196,25 @@ fn confirmation_waits_for_an_overdue_run_that_has_done_most_of_its_work() {
         ("stalled", "code=1; finding=no-recovery", 0),
     ];
     assert_eq!(execute(2, &runs), (vec![("kept", 0), ("stalled", 1)], 0));
+}
+
+#[test]
+fn runs_keep_starting_while_a_confirmation_waits_for_a_kept_run() {
+    let runs = [
+        ("kept", "await began-third", 0),
+        ("stalled", "code=1; finding=no-recovery", 0),
+        ("third", "", 0),
+    ];
+    assert_eq!(execute(2, &runs).0, [("kept", 0), ("stalled", 1), ("third", 0)]);
+}
+
+#[test]
+fn cancelled_run_that_its_strategy_sizes_does_not_start_again() {
+    let runs = [
+        ("kept-later", "mkdir $store/first && await never", 0),
+        ("stalled", "mkdir $store/once && code=1 finding=no-recovery", 0),
+    ];
+    assert_eq!(execute(2, &runs).0, [("stalled", 2)]);
 }
 
 #[test]
