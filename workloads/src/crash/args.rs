@@ -82,7 +82,7 @@ pub(crate) struct CrashArgs {
     /// Run the programs of a bundle or a copied folder. Use this only for folders that you trust
     #[arg(long, requires = "replay")]
     pub(super) run_program: bool,
-    /// For `hunt`: a limit that also covers the recording, the reductions and the stacks
+    /// For `hunt`: a limit that also covers the recording and the stacks
     #[arg(long, hide = true, value_parser = duration, value_name = "TIME")]
     pub(super) within: Option<Duration>,
     /// For `hunt`: stop once there is a finding and the required states are checked. No effect with known bugs

@@ -39,7 +39,7 @@ pub(super) struct Plan<'a> {
     pub(super) started: Instant,
     pub(super) deadline: Instant,
     pub(super) interrupted: &'a AtomicBool,
-    /// When even a reduction must stop.
+    /// When a hunt's time for the search and the stacks ends. The diagnosis of a failure may outlast it.
     pub(super) limit: Option<Instant>,
     /// The number of states after which the optional ones are left out.
     pub(super) enough: Option<u64>,
@@ -120,7 +120,7 @@ impl<'a> Explorer<'a> {
         let budget = plan.deadline.saturating_duration_since(Instant::now());
         let overtime = plan.deadline + budget.max(LEAST_OVERTIME);
         Self {
-            reduce_until: plan.limit.map_or(overtime, |limit| limit.min(overtime)),
+            reduce_until: overtime,
             plan,
             tasks,
             next: AtomicUsize::new(0),

@@ -4,6 +4,7 @@ import ctypes
 import json
 import os
 import sys
+import time
 
 from ordeal_client import Client, serve
 
@@ -14,6 +15,8 @@ if bug == "outside":
     os.chdir("..")
 if bug == "stale-lock":
     os.mkdir("lock")
+if bug == "hangs-on-leftover" and os.path.exists("snapshot.tmp"):
+    time.sleep(1000)
 state = {}
 if os.path.exists("snapshot"):
     with open("snapshot") as snapshot:

@@ -206,6 +206,19 @@ fn the_embedded_template_loses_its_last_commit_with_a_rollback_journal_and_a_hun
 
 #[test]
 #[ignore = "needs FUSE"]
+fn hunt_reports_a_failure_whose_diagnosis_outlasts_the_budget() {
+    let dir = folder();
+    let system = journal(dir.path(), "hangs-on-leftover", "");
+    let out = expect(
+        dir.path(),
+        &format!("hunt --system {system} --budget 30s --jobs 1 --no-reduce"),
+        1,
+    );
+    assert!(out.contains("Bug 1: does-not-open"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn unsafe_repair_is_found_by_a_second_power_failure() {
     let dir = folder();
     let system = journal(dir.path(), "unsafe-repair", "");

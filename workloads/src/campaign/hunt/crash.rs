@@ -24,6 +24,8 @@ const LONGEST: Duration = Duration::from_secs(60);
 const SHORTEST: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(20)];
 /// A turn must have time for this many starts of the store. Its recording alone takes about half of them.
 const STARTS: u32 = 6;
+/// Diagnoses and stacks do not count against a turn's budget, but its search ends after this multiple of it.
+const OVERRUN: u32 = 3;
 /// The turns' results directory, inside the hunt's.
 pub(super) const FOLDER: &str = "crash";
 /// The file in that directory that has a line for each turn: how many seconds into the hunt it began, its part of the
@@ -58,6 +60,8 @@ pub(super) struct Planned {
     seed: u64,
     /// The hunt's budget.
     budget: Duration,
+    /// How long a turn may wait for the store to recover from one state.
+    recovery_limit: Duration,
     pub(super) is_cluster: bool,
 }
 
@@ -113,6 +117,7 @@ impl Planned {
             arguments: flags.collect(),
             seed: args.seed,
             budget: args.budget(),
+            recovery_limit: config.least_recovery_limit(),
             is_cluster,
         };
         let is_supported =
@@ -144,15 +149,19 @@ impl Planned {
     }
 
     /// Returns the job of the next turn, or `None` if the share or the budget has too little time for it.
+    ///
+    /// The hunt's deadline does not stop the job, because that would lose a failure that it is diagnosing. The job
+    /// ends its search in time by itself.
     pub(super) fn job(&self, out: &Path, now: Moment) -> Option<Job> {
         let (portion, left) = (self.portion(used(out)), self.budget.saturating_sub(now.elapsed));
         let budget = (portion * now.stretch()).min(left * 2 / 3);
         let (starts, turns) = (budget.div_duration_f64(now.startup) as u32, turns(out));
+        let within = (left * 9 / 10).min(budget * OVERRUN);
         let mut arguments = self.arguments.clone();
         arguments.extend([
             format!("--seed={}", self.seed.wrapping_add(turns.len() as u64)),
             format!("--budget={}s", budget.as_secs()),
-            format!("--within={}s", left.as_secs() * 9 / 10),
+            format!("--within={}s", within.as_secs()),
         ]);
         arguments.extend(turns.last().map(|it| format!("--after={}", it.folder.display())));
         if !self.is_cluster && starts < FEW_WRITES.1 {
@@ -163,7 +172,8 @@ impl Planned {
             arguments,
             // A cancelled turn loses all its work, which by then costs more than the wait for its end.
             kept_after: Some(budget / 2),
-            timeout: bound(budget * 2, LONGEST * 2),
+            // After `within`, a diagnosis may take another budget, and then finish the checks that it has begun.
+            timeout: bound(within + budget, self.recovery_limit * 4),
             store: Some(out.join(FOLDER)),
             ..Job::default()
         })

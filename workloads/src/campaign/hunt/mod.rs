@@ -588,11 +588,7 @@ impl RunningHunt<'_> {
             return Ok(None);
         };
         (planned.begin(self.out, now)).context("cannot create the folder of the crash states")?;
-        let (stop, earlier) = (
-            self.deadline().map(Stop::Deadline),
-            CrashStage::turn_count(self.out),
-        );
-        Ok(Some((Job { stop, ..job }, Pending::CrashTurn(earlier))))
+        Ok(Some((job, Pending::CrashTurn(CrashStage::turn_count(self.out)))))
     }
 
     /// The job for the hunt's run of this `number`, which may take the time that is `left`.
@@ -667,7 +663,6 @@ impl RunningHunt<'_> {
 
     fn record_crash_turn(&mut self, earlier: usize, ran: &Ran) -> Result<()> {
         let stage = CrashStage::read(self.out).filter(|_| CrashStage::turn_count(self.out) > earlier);
-        let is_late = self.deadline().is_some_and(|at| at <= Instant::now());
         match stage {
             Some(stage) => {
                 nemesis::say!("  crash states: {}", stage.line());
@@ -675,7 +670,6 @@ impl RunningHunt<'_> {
                     nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
                 }
             }
-            None if is_late => nemesis::say!("  crash states: cut short by the budget"),
             None => {
                 let failed = CrashStage::failed(self.out, &ran.last_words);
                 nemesis::say!("  crash states: {}", failed.line());

@@ -41,23 +41,12 @@ impl ClusterExplorer<'_> {
             return Ok(());
         }
         let mut began = Instant::now();
-        let needed = restarter.config.least_recovery_limit() * u32::from(suspicion.is_timeout());
-        if self
-            .plan
-            .limit
-            .is_some_and(|limit| Instant::now() + needed > limit)
-            || !self.has_time()
-        {
-            // A timeout among many clusters is more often a busy machine than a bug.
-            let is_slow = suspicion.is_timeout() && self.test(restarter, (point, &losses), false)?.is_none();
-            let explored = &mut self.progress.lock().explored;
-            if !is_slow && !std::mem::replace(&mut explored.has_unreduced, true) {
-                explored.notes.push(format!(
-                    "not confirmed: after a crash at call {point}, {}",
-                    suspicion.text
-                ));
-            }
+        // The other threads' suspicions have waited for this turn. After a finding, they cannot change the verdict.
+        if self.is_over() && self.has_new_finding() {
             return Ok(());
+        }
+        if !self.has_time() {
+            return self.leave_unconfirmed(restarter, (point, &losses), suspicion);
         }
         let Some(mut group) = self.confirm(restarter, point, &losses)? else {
             let mut progress = self.progress.lock();
@@ -72,6 +61,12 @@ impl ClusterExplorer<'_> {
             self.dismiss(&group, why, suspicion);
             return Ok(());
         }
+        let found_after = group.after;
+        nemesis::say!(
+            "{:>6.1} s  looking for the cause of a failure: after a crash at call {point}, {}",
+            found_after.as_secs_f64(),
+            group.violation.text
+        );
         // Waiting for a failure to go away can take a minute, and must leave time to find its cause.
         self.progress.lock().overtime += std::mem::replace(&mut began, Instant::now()).elapsed();
         // The cause is likely among the calls of a node that exits. Starting it alone is quicker, if that shows it too.
@@ -99,6 +94,7 @@ impl ClusterExplorer<'_> {
         };
         let smaller = minimised(&losses, |losses| fails(restarter, point, losses))?;
         if (point, &smaller) != (group.cause.point, &group.cause.state)
+            && self.has_time()
             && let Some(smaller) = self.confirm(restarter, point, &smaller)?
         {
             group = smaller;
@@ -111,7 +107,31 @@ impl ClusterExplorer<'_> {
             group = killed;
         }
         let cause = self.cause(&group, |point, losses| fails(restarter, point, losses))?;
+        group.after = found_after;
         self.add(group, cause, suspicion, began);
+        Ok(())
+    }
+
+    /// Makes the result unknown because of a suspicion that there is no time to confirm.
+    fn leave_unconfirmed(
+        &self,
+        restarter: &mut Restarter<'_>,
+        (point, losses): (usize, &[Loss]),
+        suspicion: &Violation,
+    ) -> Result<()> {
+        if self.progress.lock().explored.has_unreduced {
+            return Ok(());
+        }
+        // A timeout among many clusters is more often a busy machine than a bug.
+        if suspicion.is_timeout() && self.test(restarter, (point, losses), false)?.is_none() {
+            return Ok(());
+        }
+        let explored = &mut self.progress.lock().explored;
+        explored.has_unreduced = true;
+        explored.notes.push(format!(
+            "not confirmed: after a crash at call {point}, {}",
+            suspicion.text
+        ));
         Ok(())
     }
 
@@ -146,11 +166,11 @@ impl ClusterExplorer<'_> {
             .is_some_and(|count| *count >= REFUTATIONS)
     }
 
+    /// Whether a diagnosis may continue. It may outlast a hunt's budget, because the verdict depends on it.
     fn has_time(&self) -> bool {
         let overtime = self.deadline(&self.progress.lock())
             + (self.plan.deadline - self.plan.started).max(LEAST_OVERTIME);
-        Instant::now() < self.plan.limit.map_or(overtime, |it| it.min(overtime))
-            && !self.plan.interrupted.load(Relaxed)
+        Instant::now() < overtime && !self.plan.interrupted.load(Relaxed)
     }
 
     /// Checks a state in full. Returns its failure, whose cause is not reduced yet.
@@ -275,7 +295,7 @@ impl ClusterExplorer<'_> {
     fn add(&self, confirmed: FailureGroup, mut cause: Cause, suspicion: &Violation, began: Instant) {
         let situation = confirmed.scene.as_ref().map_or("", |it| &it.situation);
         cause.sentence = format!("in the situation `{situation}`, {}", cause.sentence);
-        let (violation, after) = (confirmed.violation, self.plan.started.elapsed());
+        let (violation, after) = (confirmed.violation, confirmed.after);
         let mut group = FailureGroup::new(cause, violation.clone(), confirmed.images, confirmed.log, after);
         (group.scene, group.states) = (confirmed.scene, 1);
         group.note(&violation, &self.plan.profile.known_bugs);
@@ -291,7 +311,8 @@ impl ClusterExplorer<'_> {
         {
             same.states += 1;
         } else {
-            nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), group.cause.sentence);
+            let now = self.plan.started.elapsed();
+            nemesis::say!("{:>6.1} s  {}", now.as_secs_f64(), group.cause.sentence);
             // Unless a node's last words identify a known bug, each of its states is diagnosed, since another bug may
             // fail in the same way.
             let failures = [&violation, suspicion].map(|it| (failure(it), explored.findings.len()));

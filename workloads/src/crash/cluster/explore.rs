@@ -328,13 +328,17 @@ impl<'a> ClusterExplorer<'a> {
         self.plan.limit.map_or(deadline, |it| it.min(deadline))
     }
 
-    fn is_over(&self) -> bool {
+    pub(super) fn has_new_finding(&self) -> bool {
         let progress = self.progress.lock();
+        progress.explored.findings.iter().any(|it| it.known.is_empty())
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        let (has_finding, progress) = (self.has_new_finding(), self.progress.lock());
         let has_enough = |enough| {
             progress.explored.checked >= enough
                 && self.unchecked(&progress.explored, &progress.done).is_empty()
         };
-        let has_finding = progress.explored.findings.iter().any(|it| it.known.is_empty());
         Instant::now() > self.deadline(&progress)
             || self.plan.interrupted.load(Relaxed)
             || self.plan.enough.is_some_and(has_enough)
