@@ -76,8 +76,9 @@ class Signature:
     workload: str = ""
     anomaly: str = ""
     faults: str = ""
-    # For the run's results.json, the log of any of its nodes, and the violations that the checker lists in its history.
+    # For the run's results.json, its history, the log of any of its nodes, and the violations that the checker lists.
     results: str = ""
+    history: str = ""
     log: str = ""
     cases: str = ""
     loses_commit_in_crash: bool = False
@@ -99,6 +100,7 @@ class Signature:
         return (
             all(re.search(getattr(self, it), getattr(finding, it)) for it in ("workload", "anomaly", "faults"))
             and finding.contains("results.json", self.results)
+            and finding.contains(history.name, self.history)
             and finding.contains("store.log" if crash else "*/node.log", self.log)
             and (not self.cases or bool(re.search(self.cases, all_cases(checker, history))))
             and (not self.loses_commit_in_crash or loses_commit_in_crash(history))

@@ -11,7 +11,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from findings import Finding, loses_commit_in_crash  # noqa: E402
+from findings import Finding, Signature, loses_commit_in_crash  # noqa: E402
 
 SCRIPT = Path(__file__).resolve().parents[1] / "score"
 # Logs its flags, and reports the anomalies that script.json has for its system and seed.
@@ -359,6 +359,13 @@ class RealBugs(unittest.TestCase):
     def test_held_out_names_only_rows_that_exist(self):
         table = tomllib.loads(SCRIPT.with_name("bugs").joinpath("rows.toml").read_text())
         self.assertLessEqual(set(table["held_out"]), set(table["row"]))
+
+    def test_failed_sync_is_recognised_in_the_history_of_an_unreduced_run(self):
+        row = tomllib.loads(SCRIPT.with_name("bugs").joinpath("rows.toml").read_text())["row"]["redis-fsync-error"]
+        finding = Finding(1, self.folder, "append", "crash", "disk-error,power-failure")
+        for lost, expected in [("failed-sync", True), ("writes", False)]:
+            (self.folder / "history.jsonl").write_text(f'{{"f":"disk-loss","value":{{"files":[{{"lost":"{lost}"}}]}}}}')
+            self.assertEqual(Signature(**row["signature"]).matches(finding, Path("checker")), expected, lost)
 
     def test_only_a_commit_just_before_a_crash_is_lost_in_it(self):
         def is_lost(outcome, second, last_read):
