@@ -47,7 +47,12 @@ pub(crate) use spec::{
 };
 
 /// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
-const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+
+/// How long `system` may take to recover, unless `--recovery` says otherwise.
+pub(crate) fn default_recovery_limit(system: &System) -> Duration {
+    RECOVERY_LIMIT.max(system.ready_within())
+}
 
 /// A run that has been checked against its system file. It dereferences to its spec.
 #[derive(Debug, Clone)]
@@ -97,7 +102,7 @@ impl Settings {
     /// The recovery limit at the start of a run. The run raises it if the system turns out to be slow.
     pub(crate) fn least_recovery_limit(&self) -> Duration {
         let given = self.recovery.and_then(|range| range.max);
-        given.unwrap_or(RECOVERY_LIMIT.max(self.system.ready_within()))
+        given.unwrap_or(default_recovery_limit(&self.system))
     }
 
     /// Where the nodes come from. Reads the compose file, or connects to the endpoints.

@@ -26,6 +26,7 @@ use super::stacks::Tracer;
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester, with_quote};
 use super::timeline::Timeline;
 use super::workload::{CheckFailure, Symptom, Violation};
+use crate::config::RECOVERY_LIMIT;
 use crate::finding::Signature;
 use crate::record::folder::RunDir;
 use crate::record::program_copy::with_its_kind;
@@ -506,7 +507,11 @@ impl Tester for Shell<'_> {
     fn test(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<Violation>> {
         let (subject, input) = (self.subject, state.past.output);
         subject.cache.get(&state.data, input, attempt, || {
-            let Some(status) = self.check(&state.data[0], input, state.generous_limit())? else {
+            let limit = match attempt {
+                Attempt::Cached => state.generous_limit(),
+                Attempt::Fresh => state.generous_limit().max(RECOVERY_LIMIT),
+            };
+            let Some(status) = self.check(&state.data[0], input, limit)? else {
                 return Ok(None);
             };
             let line = ExitLog::read(&self.dir.join("node.log"))

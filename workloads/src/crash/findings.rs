@@ -118,6 +118,16 @@ pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
     finding.fits(bug) && bug.needs.iter().flatten().all(is_needed)
 }
 
+/// Whether a reduction could still show that `finding` is the known bug `bug`. Only a reduction tells which fault and
+/// file a failure needs. Such a finding is not new, and the lack of its reduction makes the result unknown.
+fn may_be_same_bug(finding: &Finding, bug: &Signature) -> bool {
+    finding.fits(&Signature {
+        needs: None,
+        file: None,
+        ..bug.clone()
+    })
+}
+
 impl FailureGroup {
     pub(super) fn new(
         cause: Cause,
@@ -182,8 +192,13 @@ impl FailureGroup {
             finding.signature.file = Some(file.clone());
             forms.push(finding.clone());
         }
-        for bug in known.iter().filter(|_| self.cause.is_reduced) {
-            if !self.known.contains(bug) && forms.iter().any(|it| is_same_bug(it, &bug.signature)) {
+        let matches = if self.cause.is_reduced {
+            is_same_bug
+        } else {
+            may_be_same_bug
+        };
+        for bug in known {
+            if !self.known.contains(bug) && forms.iter().any(|it| matches(it, &bug.signature)) {
                 self.signature.what.clone_from(&own.what);
                 self.known.push(bug.clone());
             }
@@ -381,10 +396,14 @@ fn may_join(one: &FailureGroup, other: &FailureGroup) -> bool {
 
 /// Joins the groups that are one bug, and sorts them.
 pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
-    // An unreduced failure may duplicate any other finding, so keep one only if there is nothing else.
+    // An unreduced failure may duplicate any other finding, so keep one only if there is nothing else, or if it is the
+    // only sign of a new bug.
     groups.sort_by_key(|group| (!group.cause.is_reduced, group.cause.order()));
     groups.iter_mut().for_each(require_listed);
-    groups.truncate(groups.partition_point(|group| group.cause.is_reduced).max(1));
+    let reduced = groups.partition_point(|group| group.cause.is_reduced);
+    groups[reduced..].sort_by_key(|group| !group.known.is_empty());
+    let first_new = groups.iter().position(|group| group.known.is_empty());
+    groups.truncate(reduced + usize::from(reduced == 0 || first_new == Some(reduced)));
     for includes in [FailureGroup::explains, FailureGroup::has_the_origin_of] {
         for place in (0..groups.len()).rev() {
             let other = groups.remove(place);
@@ -414,6 +433,26 @@ pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn unreduced_failure_may_be_any_known_bug_with_its_symptom() {
+        let own = "check-failed needs power-failure: payment is lost"
+            .parse::<super::Signature>()
+            .expect("valid")
+            .into();
+        for (bug, expected) in [
+            ("check-failed needs kill in live/file-g", true),
+            ("check-failed needs torn-write: payment is lost", true),
+            ("check-failed: half a record", false),
+            ("lost-write needs power-failure", false),
+        ] {
+            assert_eq!(
+                super::may_be_same_bug(&own, &bug.parse().expect(bug)),
+                expected,
+                "{bug}"
+            );
+        }
+    }
+
     #[test]
     fn known_bug_must_name_the_fault_that_a_finding_needs() {
         let own = "check-failed needs power-failure in live/file-g: payment is lost"

@@ -93,7 +93,7 @@ impl CrashState<'_> {
         self.startup * 3 + Duration::from_secs(1)
     }
 
-    /// How long a start may take before it counts as a hang.
+    /// How long a start may take at a second attempt. Only a hang that also outlasts the recovery limit is a finding.
     pub(super) fn generous_limit(&self) -> Duration {
         self.limit() + Duration::from_secs(10)
     }

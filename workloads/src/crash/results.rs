@@ -474,6 +474,10 @@ fn doubt(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
         DoubtKind::CutShort.because(format!("the load ended early: {failure}"))
+    } else if explored.has_unreduced && !context.plan.interrupted.load(Relaxed) {
+        // This precedes a missed situation, which would not keep a hunt from passing.
+        DoubtKind::Unconfirmed
+            .because("the time ended before a failure was reduced to its cause; increase --budget")
     } else if let Some(doubt) = explored.doubt.clone() {
         DoubtKind::SituationMissed.because(doubt)
     } else if let Some(doubt) = &context.doubt {
@@ -490,9 +494,6 @@ fn doubt(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
         ))
     } else if context.plan.interrupted.load(Relaxed) {
         DoubtKind::Interrupted.because("the exploration was interrupted")
-    } else if explored.has_unreduced {
-        DoubtKind::Unconfirmed
-            .because("the time ended before a failure was reduced to its cause; increase --budget")
     } else if let Some(why) = &explored.lacked_time {
         DoubtKind::OutOfTime.because(why)
     } else if let [first, ..] = &explored.kinds_unchecked[..] {

@@ -27,7 +27,7 @@ use super::workload::{Past, Violation, Workload};
 use crate::client::exercise::Exerciser;
 use crate::cluster::binary::Binary;
 use crate::cluster::{Boot, LabSpec, Restartable, StartPlan};
-use crate::config::{is_in_scope, promises_recovery};
+use crate::config::{default_recovery_limit, is_in_scope, promises_recovery};
 use crate::exercise::EXERCISE;
 use crate::record::folder::RunDir;
 use crate::record::system_files::SystemFiles;
@@ -362,7 +362,10 @@ impl StoreTester<'_> {
             let quick = start.map(|start| store.recover(state, reads, state.limit(), *start));
             let recovery = Arc::new(match quick.transpose()? {
                 Some(recovery) if !recovery.timed_out() || subject.hangs.load(Relaxed) => recovery,
-                _ => store.recover(state, reads, state.generous_limit(), Boot::Restart)?,
+                _ => {
+                    let limit = state.generous_limit().max(default_recovery_limit(store.system));
+                    store.recover(state, reads, limit, Boot::Restart)?
+                }
             });
             subject.hangs.fetch_or(recovery.timed_out(), Relaxed);
             let mut distinct = subject.distinct.lock();

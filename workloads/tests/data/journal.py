@@ -17,6 +17,9 @@ if bug == "stale-lock":
     os.mkdir("lock")
 if bug == "hangs-on-leftover" and os.path.exists("snapshot.tmp"):
     time.sleep(1000)
+if bug == "slow-on-leftover" and os.path.exists("snapshot.tmp"):
+    time.sleep(13)
+    os.remove("snapshot.tmp")
 state = {}
 if os.path.exists("snapshot"):
     with open("snapshot") as snapshot:

@@ -219,6 +219,15 @@ fn hunt_reports_a_failure_whose_diagnosis_outlasts_the_budget() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn store_that_recovers_slowly_from_a_crash_state_is_valid() {
+    let dir = folder();
+    let system = journal(dir.path(), "slow-on-leftover", "");
+    let flags = "--writes 2 --budget 10m --enough 20 --jobs 8";
+    expect(dir.path(), &format!("crash --system {system} {flags}"), 0);
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn unsafe_repair_is_found_by_a_second_power_failure() {
     let dir = folder();
     let system = journal(dir.path(), "unsafe-repair", "");

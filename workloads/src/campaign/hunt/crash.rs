@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::args::HuntArgs;
 use super::space::Space;
 use crate::campaign::{Finished, Job, bound};
-use crate::config::{Flag, RunSpec};
+use crate::config::{Flag, RunSpec, default_recovery_limit};
 use crate::crash::{Coverage, Crash, FindingResult, Summary};
 use crate::record::folder::folders;
 use crate::record::owned;
@@ -98,6 +98,8 @@ impl Planned {
             || !typed.omits(Flag::Workload)
             || !typed.param.is_empty()
             || typed.simulate
+            // A turn would take a store that needs this longer limit for one that hangs.
+            || config.least_recovery_limit() > default_recovery_limit(&config.system)
             || is_cluster && typed.consistency.is_some()
             || args.except.iter().any(|name| name == "power-failure");
         let is_possible = config.is_in_lab() && !config.is_on_loopback() && space.sizes[0].survives_outage();
@@ -117,7 +119,7 @@ impl Planned {
             arguments: flags.collect(),
             seed: args.seed,
             budget: args.budget(),
-            recovery_limit: config.least_recovery_limit(),
+            recovery_limit: default_recovery_limit(&config.system),
             is_cluster,
         };
         let is_supported =

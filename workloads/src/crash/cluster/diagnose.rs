@@ -304,6 +304,7 @@ impl ClusterExplorer<'_> {
         }
         let progress = &mut *self.progress.lock();
         let explored = &mut progress.explored;
+        explored.has_unreduced |= !group.cause.is_reduced;
         if let Some(same) = explored
             .findings
             .iter_mut()
