@@ -309,7 +309,12 @@ impl Subject for SystemSubject {
     }
 
     fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> {
-        let cluster = self.restartable(dir, TIMEOUT)?;
+        // An embedded store recovers during its first request, which is not retried.
+        let timeout = match self.system.is_embedded() {
+            true => TIMEOUT + default_recovery_limit(&self.system),
+            false => TIMEOUT,
+        };
+        let cluster = self.restartable(dir, timeout)?;
         let mut store = Store::new(cluster, handle, &self.system, &*self.workload)?;
         store.actions = &self.actions;
         if self.exercise_seed.is_some() {
