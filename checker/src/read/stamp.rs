@@ -3,7 +3,6 @@
 //! All times in a file are scaled by the same factor, so their order is exact. The unit is guessed unless a column name
 //! gives it. A wrong guess affects the displayed times, and time limits such as that of `eventual:10s`.
 
-use std::time::UNIX_EPOCH;
 
 use super::atom::atom;
 use crate::history::{Nanos, Real, TimeScale, Value};
@@ -107,9 +106,8 @@ fn date(text: &str) -> Option<i128> {
         _ if matches!(zone, "Z" | "z" | "UTC" | "GMT") => 0,
         _ => return None,
     };
-    let local = humantime::parse_rfc3339_weak(&format!("{day}T{}", time.replace(',', "."))).ok()?;
-    let since = local.duration_since(UNIX_EPOCH).ok()?.as_nanos();
-    Some(i128::try_from(since).ok()? - offset * BILLION)
+    let local: jiff::Timestamp = format!("{day}T{time}Z").parse().ok()?;
+    Some(local.as_nanosecond() - offset * BILLION)
 }
 
 /// The time of an event in a format where times do not decide the order.

@@ -80,12 +80,7 @@ impl Manifest {
 
 /// Generates a name for a backup. Names sort by time, to the millisecond.
 fn fresh_id(taken_ms: u64) -> String {
-    let taken = std::time::UNIX_EPOCH + std::time::Duration::from_millis(taken_ms);
-    let time: String = humantime::format_rfc3339_millis(taken)
-        .to_string()
-        .chars()
-        .filter(|letter| !"-:.".contains(*letter))
-        .collect();
+    let time = crate::env::clock::timestamp(taken_ms).strftime("%Y%m%dT%H%M%S%3fZ");
     format!("{time}-{:08x}", crate::env::rng::random_u64() >> 32)
 }
 

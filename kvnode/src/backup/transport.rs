@@ -61,7 +61,8 @@ impl HttpConnector for Connector {
         let in_plain = options.get_config_value(&ClientConfigKey::AllowHttp);
         let timeout = options.get_config_value(&ClientConfigKey::Timeout);
         let timeout = timeout.map_or(Ok(UPLOAD), |text| {
-            humantime::parse_duration(&text)
+            text.parse()
+                .map(|units::Span(timeout)| timeout)
                 .map_err(|_| failed(format!("AWS_TIMEOUT is '{text}': use a duration such as 30s").into()))
         })?;
         Ok(HttpClient::new(OneByOne {

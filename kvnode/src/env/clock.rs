@@ -26,8 +26,14 @@ pub fn wall_ms() -> u64 {
 
 /// Formats milliseconds since the Unix epoch as an RFC 3339 time in UTC.
 pub fn utc(ms: u64) -> String {
-    let since = Duration::from_millis(ms);
-    humantime::format_rfc3339_seconds(std::time::SystemTime::UNIX_EPOCH + since).to_string()
+    format!("{:.0}", timestamp(ms))
+}
+
+/// Converts milliseconds since the Unix epoch. A time after the year 9999 becomes the end of that year.
+pub fn timestamp(ms: u64) -> jiff::Timestamp {
+    jiff::Timestamp::UNIX_EPOCH
+        .checked_add(Duration::from_millis(ms))
+        .unwrap_or(jiff::Timestamp::MAX)
 }
 
 /// Waits for `duration`.

@@ -63,9 +63,10 @@ fn parse(mut text: &str) -> Option<Duration> {
     Some(total)
 }
 
-/// `humantime` reads the unit but not the number: it refuses `.5s` and `0.001h`, and reads `1 30s` as 130 seconds.
+/// `jiff` reads the unit but not the number, because it refuses `.5s` and `1.5d`.
 fn term(number: &str, unit: &str) -> Option<Duration> {
-    let unit = humantime::parse_duration(&format!("1{unit}")).ok()?;
+    let unit: jiff::Span = format!("1{}", unit.trim_end()).parse().ok()?;
+    let unit = unit.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
     Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit.as_nanos() as f64 / 1e9).ok()
 }
 

@@ -190,14 +190,14 @@ impl Pod {
         let ended = status["state"]
             .get("terminated")
             .or(status["lastState"].get("terminated"))?;
-        let time = |key: &str| humantime::parse_rfc3339(ended[key].as_str()?).ok();
+        let time = |key: &str| ended[key].as_str()?.parse::<jiff::Timestamp>().ok();
         let times = time("startedAt").zip(time("finishedAt"));
         Some(Exit {
             instance: instance_id(ended).unwrap_or_default().to_owned(),
             code: ended["exitCode"].as_i64()?.try_into().ok()?,
             reason: ended["reason"].as_str().unwrap_or_default().to_owned(),
             started_at: ended["startedAt"].as_str().map(str::to_owned),
-            lifetime: times.and_then(|(started, finished)| finished.duration_since(started).ok()),
+            lifetime: times.and_then(|(started, finished)| finished.duration_since(started).try_into().ok()),
         })
     }
 
