@@ -121,6 +121,7 @@ impl Check {
             self.files
                 .iter()
                 .try_for_each(|file| self.reading.spare(file, output))?;
+            super::output::spare_all_but_results(output)?;
         }
         let options = CheckOptions {
             violations: if self.all {

@@ -24,6 +24,7 @@ pub(crate) struct Explain {
 impl Explain {
     pub(crate) fn run(&self) -> Result<u8, String> {
         let history = self.source.open_for(&self.output)?;
+        super::output::spare_histories(&self.output)?;
         let analysis = self.source.check(&history)?;
         let text = printable_lines(&report(&history, &analysis));
         Ok(text_to(&self.output, &text, analysis.verdict.exit_code()))

@@ -1,8 +1,9 @@
 //! Output to standard output, or atomically to a file.
 
-use std::fs::{self, File};
-use std::io::{self, BufWriter, ErrorKind, Seek, Write};
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufWriter, ErrorKind, Read, Seek, Write};
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use checker::Analysis;
@@ -19,7 +20,8 @@ use super::{BAD_INPUT, INTERNAL, complain};
 /// A file being written, or standard output.
 ///
 /// Data goes to an unnamed file in the same directory, which gets its name when it is complete. Readers never see a
-/// partial file, an existing file survives a failed write, and a process that is killed leaves nothing behind.
+/// partial file, an existing file survives a failed write, and a process that is killed leaves nothing behind. A file
+/// that is replaced keeps its permissions.
 pub(crate) struct Output {
     to: BufWriter<Box<dyn Write>>,
     /// The unnamed file and its destination. `None` for standard output, a device or a pipe.
@@ -39,6 +41,14 @@ impl Output {
             (Box::new(File::options().write(true).open(&place)?), None)
         } else {
             let file = tempfile::tempfile_in(place.parent().ok_or(ErrorKind::InvalidInput)?)?;
+            if let Ok(replaced) = fs::metadata(&place) {
+                // Without its group, the file must not be readable by another one.
+                let keeps_group = fchown(&file, None, Some(replaced.gid())).is_ok();
+                let mode = replaced.mode() & if keeps_group { 0o777 } else { 0o707 };
+                file.set_permissions(Permissions::from_mode(mode))?;
+                // Only root may give a file away.
+                let _ = fchown(&file, Some(replaced.uid()), None);
+            }
             (Box::new(file.try_clone()?), Some((file, place)))
         };
         let to = BufWriter::with_capacity(BUFFER, to);
@@ -80,7 +90,13 @@ fn give_name(mut file: &File, name: &Path) -> io::Result<()> {
     .is_err()
     {
         file.rewind()?;
-        io::copy(&mut file, &mut File::create_new(name)?)?;
+        let mode = file.metadata()?.mode();
+        let mut copy = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(name)?;
+        io::copy(&mut file, &mut copy)?;
     }
     File::open(name)?.sync_all()
 }
@@ -96,6 +112,36 @@ pub(crate) fn spare(history: &Path, output: &Path) -> Result<(), String> {
         )),
         _ => Ok(()),
     }
+}
+
+/// Rejects an `output` for results that holds something else, as the first history of `-o *.jsonl` does.
+pub(crate) fn spare_all_but_results(output: &Path) -> Result<(), String> {
+    const START: &[u8] = br#"{"file":"#;
+    if output.as_os_str() == "-" || !output.is_file() {
+        return Ok(());
+    }
+    let mut start = Vec::new();
+    let read = File::open(output).and_then(|file| file.take(START.len() as u64).read_to_end(&mut start));
+    if read.is_ok() && (start.is_empty() || start == START) {
+        return Ok(());
+    }
+    Err(format!(
+        "{}: this would overwrite a file that holds no results of `checker check`; choose another output file",
+        output.display()
+    ))
+}
+
+/// Rejects an `output` for a text or a page that holds any history, as the first of `-o *.jsonl` does.
+pub(crate) fn spare_histories(output: &Path) -> Result<(), String> {
+    let is_file = output.as_os_str() != "-" && output.is_file();
+    if is_file && History::open(output, &Default::default()).is_ok_and(|it| it.operations().next().is_some())
+    {
+        return Err(format!(
+            "{}: this would overwrite a history; choose another output file",
+            output.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Whether the reader closed the pipe, as in `checker ... | head`. That is not treated as a failure.

@@ -64,6 +64,7 @@ impl Render {
 
     fn draw(&self) -> Result<String, String> {
         let history = self.source.open_for(&self.output)?;
+        super::output::spare_histories(&self.output)?;
         let found = match &self.results {
             Some(path) => {
                 let text =

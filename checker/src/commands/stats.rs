@@ -32,6 +32,7 @@ pub(crate) struct Stats {
 impl Stats {
     pub(crate) fn run(&self) -> Result<u8, String> {
         spare(&self.file, &self.output)?;
+        super::output::spare_histories(&self.output)?;
         let history = self
             .reading
             .open(&[&self.file], None)

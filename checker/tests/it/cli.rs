@@ -588,6 +588,25 @@ fn a_violation_is_drawn_for_a_terminal() {
 }
 
 #[test]
+fn output_replaces_no_history_and_keeps_its_permissions() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let input = own("touching-intervals.jsonl");
+    let history = std::fs::read_to_string(&input).expect("read");
+    for command in ["check", "explain", "stats", "render"] {
+        let (_folder, output) = written("first.jsonl", &history);
+        let run = || checker(&[command, "-o", &output, &input]).status.code();
+        assert_eq!(run(), Some(254), "{command}");
+        assert_eq!(std::fs::read_to_string(&output).expect("kept"), history);
+        std::fs::write(&output, "").expect("emptied");
+        std::fs::set_permissions(&output, PermissionsExt::from_mode(0o600)).expect("made private");
+        assert_eq!([run(), run()], [Some(0); 2], "{command}");
+        let mode = std::fs::metadata(&output).expect("written").permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{command}");
+    }
+}
+
+#[test]
 fn default_page_replaces_only_an_earlier_page() {
     let (folder, page) = written("history.html", "<p>Our history</p>");
     let history = folder.path().join("h.jsonl");
