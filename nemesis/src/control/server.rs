@@ -1,7 +1,8 @@
 //! Server of the control socket.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +10,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use nix::sys::socket::{Shutdown, shutdown};
 use parking_lot::Mutex;
 
 use crate::control::cluster_file::SOCKET_NAME;
@@ -23,7 +25,8 @@ const LONGEST: u64 = 1 << 20;
 #[derive(Debug)]
 pub struct Server {
     path: PathBuf,
-    folder: PathBuf,
+    /// A second handle to the listener, used to wake the accepting thread.
+    listener: UnixListener,
     stop: Arc<AtomicBool>,
     /// The thread of each connected client holds a clone.
     callers: Arc<()>,
@@ -40,6 +43,13 @@ impl Server {
         let (_open, path) = short_path(folder, SOCKET_NAME)?;
         let listener = match UnixListener::bind(&path) {
             Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                if !path.symlink_metadata()?.file_type().is_socket() {
+                    let message = format!(
+                        "{} is in the way, and Ordeal did not make it: move it, or choose another directory",
+                        folder.join(SOCKET_NAME).display()
+                    );
+                    return Err(std::io::Error::new(ErrorKind::AlreadyExists, message));
+                }
                 if UnixStream::connect(&path).is_ok() {
                     let message = format!(
                         "{} is in use by another process",
@@ -58,13 +68,14 @@ impl Server {
         let stopped = Arc::clone(&stop);
         let callers = Arc::new(());
         let counted = Arc::downgrade(&callers);
+        let handle = listener.try_clone()?;
         let thread = std::thread::Builder::new()
             .name("nemesis-control".into())
             .spawn(move || accept(&listener, &nemesis, &stopped, &counted))?;
         let path = folder.join(SOCKET_NAME);
         Ok(Server {
             path,
-            folder: folder.to_owned(),
+            listener: handle,
             stop,
             callers,
             thread: Some(thread),
@@ -80,8 +91,8 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
-        // Wake the thread, which is blocked in `accept`.
-        let _ = short_path(&self.folder, SOCKET_NAME).and_then(|(_open, path)| UnixStream::connect(path));
+        // This wakes the thread that is blocked in `accept`, even if the socket's file has been deleted.
+        let _ = shutdown(self.listener.as_raw_fd(), Shutdown::Both);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -155,6 +166,7 @@ pub(super) fn answer(question: &Question, nemesis: &mut Nemesis) -> Answer {
             error,
             NemesisError::Shape(_)
                 | NemesisError::Unsupported { .. }
+                | NemesisError::Excluded(_)
                 | NemesisError::Plan(_)
                 | NemesisError::NotInForce(_)
         );

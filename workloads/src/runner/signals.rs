@@ -1,4 +1,4 @@
-//! Signal handling during a run: the first signal stops the load, the second exits.
+//! Signal handling during a run: the first signal stops the load. The second exits, and so does a stop that hangs.
 //!
 //! The termination signals are Ctrl-C, SIGTERM, and SIGHUP unless `nohup` ignores it.
 
@@ -17,6 +17,30 @@ use super::progress::Live;
 const FAILURE: i32 = 255;
 /// Signals this close together count as one: `timeout` signals the process, and then its group.
 const SAME: Duration = Duration::from_millis(100);
+
+/// How long a run may take to stop its cluster and check its history after a signal.
+const STOP_LIMIT: Duration = Duration::from_secs(120);
+
+/// Exits if the program still runs [`STOP_LIMIT`] after a signal. The thread shares no runtime or lock with the run, so it
+/// works wherever the run hangs.
+pub(super) fn limit_the_stop() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let mut signals = runtime.block_on(async { TerminationSignals::hear() })?;
+    let watch = move || {
+        let name = runtime.block_on(signals.next());
+        std::thread::sleep(STOP_LIMIT);
+        let message =
+            format!("the run did not stop within {STOP_LIMIT:?} of {name}: exiting without a verdict\n");
+        let _ = nix::unistd::write(std::io::stderr(), message.as_bytes());
+        std::process::exit(FAILURE);
+    };
+    std::thread::Builder::new()
+        .name("stop-limit".to_owned())
+        .spawn(watch)?;
+    Ok(())
+}
 
 /// A stream of termination signals.
 #[derive(Debug)]
