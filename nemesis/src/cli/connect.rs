@@ -27,6 +27,7 @@ use crate::control::{Client, ClientError, Server};
 use crate::injector::Nemesis;
 use crate::injector::ticker::Ticker;
 use crate::os::current_exe::this_program;
+use crate::os::node_log::append_to;
 
 /// How long to wait for a warden to start.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -129,7 +130,8 @@ impl Connection {
             return Ok(Connection { client, site: None });
         }
         let log = folder.join("warden.log");
-        let output = std::fs::File::create(&log).with_context(|| format!("writing {}", log.display()))?;
+        let output = append_to(&log).with_context(|| format!("writing {}", log.display()))?;
+        let earlier = output.metadata()?.len() as usize;
         let mut command = this_program()?;
         let order = serde_json::to_string(site)?;
         command
@@ -147,7 +149,8 @@ impl Connection {
                 return Ok(Connection { client, site: None });
             }
             if let Some(status) = warden.try_wait()? {
-                let message = std::fs::read_to_string(&log).unwrap_or_default();
+                let lines = std::fs::read(&log).unwrap_or_default();
+                let message = String::from_utf8_lossy(lines.get(earlier..).unwrap_or_default());
                 let message = message
                     .lines()
                     .last()

@@ -86,7 +86,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     // Faults that an earlier lab left in the journal ended with that lab.
     nemesis.lock().abandon()?;
     let ticker = Ticker::start(Arc::clone(&nemesis))?;
-    let server = Server::start(&args.dir, Arc::clone(&nemesis))?;
+    let server = Server::start(&args.dir, Arc::clone(&nemesis)).map_err(bad)?;
     let file = cluster_file(args, &lab, owner).write(&args.dir)?;
     for node in lab.nodes() {
         let ports: Vec<String> = args

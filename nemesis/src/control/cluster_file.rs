@@ -96,12 +96,14 @@ impl ClusterFile {
             }
         }
         let text = serde_json::to_vec_pretty(&file).expect("a cluster file is plain data");
-        let aside = folder.join(format!(".{FILE_NAME}.{}", std::process::id()));
-        let write = || {
-            let mut file = File::create(&aside)?;
-            file.write_all(&text)?;
-            file.sync_data()?;
-            std::fs::rename(&aside, &path)
+        let write = || -> io::Result<()> {
+            let mut aside = tempfile::Builder::new()
+                .prefix(".ordeal-")
+                .make_in(folder, |name| File::create_new(name))?;
+            aside.write_all(&text)?;
+            aside.as_file().sync_data()?;
+            aside.persist(&path)?;
+            Ok(())
         };
         write().map_err(|error| ClusterFileError::Unusable(path.clone(), error.to_string()))?;
         Ok(path)

@@ -113,7 +113,8 @@ fn heal(order: &Order) -> bool {
         }
         Err(error) => {
             let message = format!("{}: not healed: {error}; run: nemesis heal\n", order.site);
-            let _ = std::fs::write(order.journal.with_file_name(LOG), message);
+            let log = crate::os::node_log::append_to(&order.journal.with_file_name(LOG));
+            let _ = log.and_then(|mut log| log.write_all(message.as_bytes()));
             false
         }
         Ok(()) => true,

@@ -51,6 +51,9 @@ enum Line {
     End { id: FaultId },
 }
 
+/// How every [`Line`] starts.
+const LINE_START: &[u8] = br#"{"do":""#;
+
 /// Why a journal cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
@@ -59,6 +62,9 @@ pub enum JournalError {
         "another nemesis controls this cluster (it has locked {0}): stop it, or send it commands with `nemesis --cluster`"
     )]
     Held(PathBuf),
+    /// Something else has its name.
+    #[error("{0} is in the way, and Ordeal did not make it: move it, or choose another directory")]
+    InTheWay(PathBuf),
     /// It could not be read or written.
     #[error("journal {path}: {source}")]
     Io {
@@ -99,6 +105,9 @@ impl Journal {
             path: path.to_owned(),
             source,
         };
+        if path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
+            return Err(JournalError::InTheWay(path.to_owned()));
+        }
         let file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -113,6 +122,14 @@ impl Journal {
             })?;
         let mut text = Vec::new();
         file.read_to_end(&mut text).map_err(io)?;
+        // A power failure may leave zeros in place of the first line.
+        if !text
+            .iter()
+            .zip(LINE_START)
+            .all(|(byte, expected)| byte == expected || *byte == 0)
+        {
+            return Err(JournalError::InTheWay(path.to_owned()));
+        }
         let whole = text
             .iter()
             .rposition(|byte| *byte == b'\n')

@@ -343,3 +343,25 @@ fn somebody_else_may_not_break_the_cluster() {
     assert_eq!(stderr.trim().lines().count(), 1, "{stderr}");
     playground.says(&["status"], "no active faults");
 }
+
+#[test]
+fn lab_refuses_the_users_files_in_its_folder() {
+    for name in ["control.sock", "nemesis.journal"] {
+        for is_link in [false, true] {
+            let folder = tempfile::tempdir().expect("a folder");
+            let path = folder.path().join(name);
+            if is_link {
+                std::os::unix::fs::symlink("elsewhere", &path).expect("linked");
+            }
+            std::fs::write(&path, "my notes").expect("written");
+            let output = run_in(
+                folder.path(),
+                &["lab", "--nodes", "1", "--dir", ".", "--", "sleep", "100"],
+            );
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert!(errors.contains(&format!("{name} is in the way")), "{errors}");
+            assert_eq!(output.status.code(), Some(254));
+            assert_eq!(std::fs::read_to_string(&path).expect("kept"), "my notes");
+        }
+    }
+}

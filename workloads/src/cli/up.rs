@@ -1,7 +1,7 @@
 //! The `up`, `down` and `status` commands: a cluster for manual testing.
 
 use std::fs::{File, TryLockError};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -18,7 +18,6 @@ use crate::cluster::{Cluster, Isolation, LabNetwork, LabSpec, StartPlan, loopbac
 use crate::record::folder::{RunDir, is_run};
 use crate::system::planted_bugs::Bug;
 use crate::system::{DriverKind, System};
-use std::os::unix::fs::OpenOptionsExt;
 
 /// How long a cluster may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -102,17 +101,7 @@ pub(super) fn start(args: &UpArgs, system: &System) -> Result<()> {
         return supervise(args, system, network);
     }
     system.require_file("`up` without --foreground")?;
-    std::fs::create_dir_all(&args.store)
-        .with_context(|| format!("cannot create the results directory {}", args.store.display()))?;
-    let log = args.store.join(".ordeal-up.log");
-    // Append, because a concurrent `up` writes to the same log.
-    let errors = File::options()
-        .create(true)
-        .append(true)
-        .mode(0o600)
-        .open(&log)
-        .and_then(|file| file.set_len(0).map(|()| file))
-        .with_context(|| format!("cannot write {}", log.display()))?;
+    let mut errors = tempfile::tempfile().context("cannot create a temporary file")?;
     let mut supervisor = nemesis::os::current_exe::this_program()
         .context("cannot find the path of this program")?
         .args(std::env::args_os().skip(1))
@@ -120,7 +109,7 @@ pub(super) fn start(args: &UpArgs, system: &System) -> Result<()> {
         .env(DETACHED, "1")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
-        .stderr(errors)
+        .stderr(errors.try_clone()?)
         .spawn()
         .context("cannot start the supervisor")?;
     let lines = BufReader::new(supervisor.stdout.take().expect("just piped")).lines();
@@ -141,7 +130,8 @@ pub(super) fn start(args: &UpArgs, system: &System) -> Result<()> {
         nemesis::say!("{line}");
     }
     let _ = supervisor.wait();
-    let said = std::fs::read_to_string(&log).unwrap_or_default();
+    errors.rewind()?;
+    let said = std::io::read_to_string(errors)?;
     bail!("{}", said.trim().trim_start_matches("workloads: "))
 }
 
@@ -208,7 +198,7 @@ fn take(store: &Path) -> Result<File> {
     std::fs::create_dir_all(store)
         .with_context(|| format!("cannot create the results directory {}", store.display()))?;
     let path = store.join(LOCK);
-    let file = (File::options().create(true).append(true).open(&path))
+    let file = nemesis::os::node_log::append_to(&path)
         .with_context(|| format!("cannot write {}", path.display()))?;
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {

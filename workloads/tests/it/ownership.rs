@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::leaky::{LOAD, Project, expect};
+use crate::patience::wait_until;
 
 const MINE: &str = r#"{"accuracy": 0.9}"#;
 
@@ -138,4 +139,48 @@ fn a_copied_finding_needs_the_flag_without_a_terminal() {
         let said = expect(254, project.command(command).current_dir(project.path(fixture)));
         assert!(said.contains("add --run-program"), "{said}");
     }
+}
+
+#[test]
+fn fresh_hunt_that_is_refused_deletes_nothing() {
+    let project = Project::new("");
+    let hunt = format!("hunt {LOAD} --runs 1 --out out");
+    project.command(&hunt).output().expect("starts");
+    project.write("out/crash/began", "1 2 1");
+    let journal = fs::File::open(project.path("out/trials.jsonl")).expect("a journal");
+    journal.lock().expect("locked, as by a running hunt");
+    let refused = project
+        .command(&format!("{hunt} --fresh"))
+        .output()
+        .expect("starts");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("is in use"),
+        "{refused:?}"
+    );
+    assert_eq!(project.read("out/crash/began"), "1 2 1");
+}
+
+#[test]
+fn up_writes_through_no_link_in_the_results_directory() {
+    let project = Project::new("");
+    project.write("precious", MINE);
+    fs::create_dir(project.path("store")).expect("made");
+    symlink("../precious", project.path("store/.ordeal-up.log")).expect("linked");
+    project.expect(0, "up --system ./system.toml --nodes 1");
+    project.expect(0, "down");
+    assert_eq!(project.read("precious"), MINE);
+}
+
+#[test]
+fn run_whose_folder_is_deleted_ends_without_a_verdict() {
+    let project = Project::new("");
+    let mut run = project.command(&format!("run {}", LOAD.replace("1s", "3s")));
+    let mut run = run.stdout(Stdio::null()).spawn().expect("starts");
+    let has_begun = || project.path("store/current/history.jsonl").exists();
+    wait_until(has_begun, || "the run has no history".to_owned());
+    let is_deleted = || fs::remove_dir_all(project.path("store")).is_ok();
+    wait_until(is_deleted, || "the folder cannot be deleted".to_owned());
+    let has_ended = || run.try_wait().expect("a child").is_some();
+    wait_until(has_ended, || "the run does not end".to_owned());
+    assert_eq!(run.wait().expect("ended").code(), Some(255));
 }

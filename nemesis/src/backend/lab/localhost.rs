@@ -164,12 +164,16 @@ pub(super) fn resolve_to_ipv4(dir: &Path) -> io::Result<()> {
     let Some(hosts) = without_ipv6_localhost(&fs::read_to_string(HOSTS).unwrap_or_default()) else {
         return Ok(());
     };
-    let copy = dir.join(".hosts");
     fs::create_dir_all(dir)?;
+    let copy = tempfile::Builder::new().make_in(dir, |name| fs::File::create_new(name))?;
     fs::write(&copy, hosts)?;
-    let mounted = mount(Some(&copy), HOSTS, None::<&str>, MsFlags::MS_BIND, None::<&str>);
-    fs::remove_file(&copy)?;
-    Ok(mounted?)
+    Ok(mount(
+        Some(copy.path()),
+        HOSTS,
+        None::<&str>,
+        MsFlags::MS_BIND,
+        None::<&str>,
+    )?)
 }
 
 /// Rewrites a hosts file so that `localhost` maps to no IPv6 address. Returns `None` if no change is needed.

@@ -1,6 +1,6 @@
 //! One lab node: its network namespace, log and processes.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
@@ -382,7 +382,7 @@ impl Machine {
     }
 
     fn open_log(&self) -> std::io::Result<File> {
-        OpenOptions::new().create(true).append(true).open(&self.spec.log)
+        crate::os::node_log::append_to(&self.spec.log)
     }
 
     /// Its network namespace.
