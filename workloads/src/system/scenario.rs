@@ -20,6 +20,9 @@ pub(crate) const BUILT_IN: &str = include_str!("../../../systems/scenarios/built
 /// In `--nemesis`, this precedes the name of a scenario.
 pub(crate) const PREFIX: &str = "scenario:";
 
+/// The most steps that a scenario may list.
+const MOST_STEPS: usize = 10_000;
+
 pub(crate) type Scenarios = BTreeMap<String, Scenario>;
 
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -48,12 +51,15 @@ fn parse(text: &str) -> Scenarios {
 
 /// The scenario `name` of the system file, or else the built-in one.
 pub(crate) fn named(name: &str, system: &System, nodes: usize) -> anyhow::Result<FaultSpec> {
-    let mut all = built_in();
-    all.extend(system.scenarios.clone());
-    let names = Vec::from_iter(all.keys().map(String::as_str)).join(", ");
-    let found = all
-        .get(name)
-        .with_context(|| format!("unknown scenario `{name}`; choose from {names}"))?;
+    let built_in = built_in();
+    let found = system.scenarios.get(name).or(built_in.get(name));
+    let found = found.with_context(|| {
+        let names = BTreeSet::from_iter(built_in.keys().chain(system.scenarios.keys()).map(String::as_str));
+        format!(
+            "unknown scenario `{name}`; choose from {}",
+            Vec::from_iter(names).join(", ")
+        )
+    })?;
     let script = found.script(name, &system.deployment, nodes);
     let script = script.map_err(|(step, why)| anyhow!("{}: {why}", place(system, name, step)))?;
     Ok(FaultKind::Script(script).into())
@@ -66,11 +72,19 @@ pub(crate) fn place(system: &System, name: &str, step: usize) -> String {
     format!("scenario {name}, step {}{}", step + 1, line.unwrap_or_default())
 }
 
+/// Notes where the steps of the `scenarios` are in `text`, and refuses their first mistake.
+pub(super) fn check(scenarios: &mut Scenarios, deployment: &Deployment, text: &str) -> Result<(), Problem> {
+    let line_ends = Vec::from_iter(text.match_indices('\n').map(|(at, _)| at));
+    let line = |step: &Spanned<Step>| line_ends.partition_point(|end| *end < step.span().start) + 1;
+    for (name, scenario) in scenarios {
+        scenario.lines = scenario.steps.iter().map(line).collect();
+        scenario.check(name, deployment)?;
+    }
+    Ok(())
+}
+
 impl Scenario {
-    /// Notes where its steps are in `text`, and refuses their first mistake.
-    pub(super) fn check(&mut self, name: &str, deployment: &Deployment, text: &str) -> Result<(), Problem> {
-        let line = |step: &Spanned<Step>| text[..step.span().start].matches('\n').count() + 1;
-        self.lines = self.steps.iter().map(line).collect();
+    fn check(&self, name: &str, deployment: &Deployment) -> Result<(), Problem> {
         let section = format!("scenario.{name}");
         if name.parse::<NodeId>().is_err() {
             return Err(Problem::new(
@@ -88,6 +102,12 @@ impl Scenario {
                 "steps",
                 "it has no steps; add some, or remove it",
             ));
+        }
+        if self.steps.len() > MOST_STEPS {
+            let count = self.steps.len();
+            let why =
+                format!("it has {count} steps, and the limit is {MOST_STEPS}; use `repeat`, or split it");
+            return Err(Problem::new(section, "steps", why));
         }
         let script = self.script(name, deployment, MAX_NODES);
         script
@@ -107,7 +127,7 @@ impl Scenario {
             nodes,
             names: BTreeSet::new(),
             is_armed: false,
-            has_fault: false,
+            active: BTreeSet::new(),
         };
         let steps = self.steps.iter().enumerate();
         let steps =
@@ -126,8 +146,8 @@ struct Known<'a> {
     nodes: usize,
     names: BTreeSet<String>,
     is_armed: bool,
-    /// Whether a fault is sure to be active.
-    has_fault: bool,
+    /// The names of the faults that are sure to be active; `None` for those without a name.
+    active: BTreeSet<Option<String>>,
 }
 
 impl Known<'_> {
@@ -187,7 +207,14 @@ impl Known<'_> {
         verb.fault(Target::One, &[]).map(|fault| fault.renamed(&note));
         named.take().iter().try_for_each(|name| self.require(name))?;
         match verb {
-            Verb::Heal(name) | Verb::Release(name) if name != "all" => self.require(name)?,
+            Verb::Heal(name) if name != "all" => {
+                self.require(name)?;
+                // A name that no fault has heals the faults of its nodes, which are not known yet.
+                if !self.active.remove(&Some(name.clone())) {
+                    self.active.clear();
+                }
+            }
+            Verb::Release(name) if name != "all" => self.require(name)?,
             Verb::Await(Condition::Point) if !self.is_armed => {
                 return Err("no point is armed; add `arm` before it".to_owned());
             }
@@ -195,7 +222,7 @@ impl Known<'_> {
                 return Err("`pick` only names nodes; add `as`".to_owned());
             }
             Verb::Audit(false) => return Err("`audit = false` does nothing; remove the step".to_owned()),
-            Verb::Audit(true) if self.has_fault => {
+            Verb::Audit(true) if !self.active.is_empty() => {
                 return Err("an audit needs a cluster without faults; add `heal` before it".to_owned());
             }
             Verb::Await(_) if options.count == Some(0) => return Err("`count` must be at least 1".to_owned()),
@@ -204,9 +231,9 @@ impl Known<'_> {
             }
             Verb::Arm(_) => self.is_armed = true,
             Verb::Isolate(_) | Verb::Kill(_) | Verb::Pause(_) | Verb::Stop(_) | Verb::PowerFailure(_) => {
-                self.has_fault = true;
+                self.active.insert(options.name.as_ref().map(NodeId::to_string));
             }
-            Verb::Heal(_) | Verb::Restart(_) => self.has_fault = false,
+            Verb::Heal(_) | Verb::Restart(_) => self.active.clear(),
             _ => {}
         }
         if options.at.is_some() && options.at == options.not_at {

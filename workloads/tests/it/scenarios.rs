@@ -158,3 +158,53 @@ fn hunt_tries_the_users_scenario_first_and_names_what_it_leaves_out() {
         "{out}"
     );
 }
+
+#[test]
+fn audit_may_follow_a_heal_by_name_only_if_no_other_fault_is_left() {
+    let heals = r#"{ isolate = "one", as = "away" }, { heal = "away" }, { audit = true }"#;
+    for (steps, code) in [
+        (heals.to_owned(), 0),
+        (format!(r#"{{ kill = "one" }}, {heals}"#), 254),
+    ] {
+        let dir = folder();
+        with(dir.path(), SYSTEM, &scenario(&steps));
+        let doctor = format!("doctor --check --system {}/system.toml", dir.path().display());
+        assert_eq!(
+            expect(dir.path(), &doctor, code).contains("add `heal`"),
+            code != 0
+        );
+    }
+}
+
+#[test]
+fn scenario_past_the_limit_of_steps_is_refused() {
+    let dir = folder();
+    let run = with(
+        dir.path(),
+        SYSTEM,
+        &scenario(&"{ await = \"1ms\" },\n".repeat(10_001)),
+    );
+    let out = expect(dir.path(), &run, 254);
+    assert!(out.contains("10001 steps, and the limit is 10000"), "{out}");
+}
+
+#[test]
+fn endless_scenario_ends_with_the_load() {
+    for step in [r#"{ await = "write", optional = true }"#, r#"{ load = "usual" }"#] {
+        let dir = folder();
+        let endless = scenario(step).replace("steps", "repeat = 4000000000\nsteps");
+        let run = format!(
+            "{} --scenario mine --time-limit 2s",
+            with(dir.path(), SYSTEM, &endless)
+        );
+        let output = crate::program::workloads(dir.path())
+            .args(run.split(' '))
+            .output()
+            .unwrap();
+        assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
+        assert!(
+            read(dir.path(), "history.jsonl").contains(r#""event":"over""#),
+            "{step}"
+        );
+    }
+}

@@ -78,9 +78,8 @@ impl System {
             }
         }
         spec.check().map_err(|problem| problem.locate(path, text))?;
-        for (name, scenario) in &mut spec.scenarios {
-            (scenario.check(name, &spec.deployment, text)).map_err(|problem| problem.locate(path, text))?;
-        }
+        super::scenario::check(&mut spec.scenarios, &spec.deployment, text)
+            .map_err(|problem| problem.locate(path, text))?;
         if !spec.workloads.is_empty() && spec.deployment.has_workers(text) {
             let variants = spec.variant.values_mut().map(|variant| &mut variant.defaults);
             for defaults in variants.chain([&mut spec.defaults]) {

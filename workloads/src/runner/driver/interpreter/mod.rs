@@ -12,8 +12,8 @@ use std::time::Duration;
 use nemesis::fault::script::{Condition, Fault, Load, Script, Step, Verb};
 use nemesis::{NodeId, Target};
 
-use super::Driver;
 use super::recovery::CALM_START;
+use super::{Context, Driver};
 use crate::analysis::Note;
 use crate::config::schedule::Turn;
 use crate::runner::storm::traffic::Traffic;
@@ -29,6 +29,21 @@ pub(super) type Chosen = Result<Vec<NodeId>, String>;
 pub(super) const ALL: &str = "all";
 /// The retry interval for a step that needs a leader while there is none.
 const RETRY: Duration = Duration::from_millis(100);
+/// The least time from the start of a script's round to the start of the next.
+const SHORTEST_ROUND: Duration = Duration::from_millis(1);
+const LOAD_ENDED: &str = "the load has ended; increase or omit --time-limit, or increase --extend-to";
+
+/// Adds a required step to the history.
+fn record_step(run: &Context<'_>, script: &Script, round: u32, step: &Step, chosen: &Chosen) {
+    let note = Note::Step {
+        scenario: script.name.clone(),
+        round,
+        step: step.to_string(),
+        nodes: chosen.iter().flatten().map(NodeId::to_string).collect(),
+        failure: chosen.as_ref().err().cloned(),
+    };
+    note.record(&run.recorder, "step");
+}
 
 impl Driver<'_> {
     /// Measures the system if no fault has come yet, and returns the state of a script that begins now.
@@ -56,31 +71,33 @@ impl Driver<'_> {
         );
         'rounds: for round in 1..=script.repeat {
             executed.repeat = round;
+            let began = self.now();
             for (number, step) in script.steps.iter().enumerate() {
+                if self.is_cut_short(&stage) {
+                    let later_rounds = script.steps.iter().filter(|_| round < script.repeat);
+                    let mut left = script.steps[number..].iter().chain(later_rounds);
+                    if let Some(step) = left.find(|it| !it.options.optional) {
+                        record_step(&self.run, script, round, step, &Err(LOAD_ENDED.to_owned()));
+                        self.say(&format!("{step} failed: {LOAD_ENDED}"));
+                    }
+                    break 'rounds;
+                }
                 self.announce_extension(self.now());
                 self.watch_logs(&mut stage, &script.steps[number..]).await;
-                let chosen = match self.is_cut_short(&stage) {
-                    true => Err(
-                        "the load has ended; increase or omit --time-limit, or increase --extend-to"
-                            .to_owned(),
-                    ),
-                    false => self.perform(&mut stage, step).await,
-                };
+                let chosen = self.perform(&mut stage, step).await;
                 self.measure_takeover(&mut stage, step, &chosen);
                 if !step.options.optional {
-                    let note = Note::Step {
-                        scenario: script.name.clone(),
-                        round,
-                        step: step.to_string(),
-                        nodes: chosen.iter().flatten().map(NodeId::to_string).collect(),
-                        failure: chosen.as_ref().err().cloned(),
-                    };
-                    note.record(&self.run.recorder, "step");
+                    record_step(&self.run, script, round, step, &chosen);
                     if let Err(why) = chosen {
                         self.say(&format!("{step} failed: {why}"));
                         break 'rounds;
                     }
                 }
+            }
+            if round < script.repeat {
+                // Steps that never wait would keep the load and the signals from running.
+                tokio::task::yield_now().await;
+                self.sleep_until(began + SHORTEST_ROUND).await;
             }
         }
         self.clear(&mut stage).await;
