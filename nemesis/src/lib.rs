@@ -46,7 +46,7 @@ pub use fault::link::{Link, LinkMatrix};
 pub use fault::node::{NodeId, NodeState};
 pub use fault::record::{Applied, FaultId, Healed, Record, Status, Undone};
 pub use fault::target::Target;
-pub use fault::{Ability, FaultKind, FaultSpec};
+pub use fault::{Ability, Exclusions, FaultKind, FaultSpec};
 pub use injector::action::PendingAction;
 pub use injector::holds::ArmedHold;
 pub use injector::membership::Rejoin;

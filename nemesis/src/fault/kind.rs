@@ -451,6 +451,19 @@ impl FaultKind {
         }
     }
 
+    /// Whether it sends SIGKILL to the nodes of its target.
+    pub(crate) fn kills(&self) -> bool {
+        matches!(
+            self,
+            Self::Kill { .. }
+                | Self::Restart { .. }
+                | Self::CrashLoop { .. }
+                | Self::PowerFailure { .. }
+                | Self::Damage { .. }
+                | Self::Wipe { .. }
+        )
+    }
+
     /// Whether it leaves nothing to undo.
     pub fn is_momentary(&self) -> bool {
         self.lasting() == Lasting::Momentary

@@ -21,6 +21,7 @@ macro_rules! serde_as_text {
 mod ability;
 mod client;
 pub mod effect;
+mod exclusion;
 pub(crate) mod function;
 pub mod grudge;
 mod hold;
@@ -38,6 +39,7 @@ mod trigger;
 
 pub use ability::Ability;
 pub use client::ClientFault;
+pub use exclusion::Exclusions;
 pub use function::{Function, functions_named};
 pub use hold::{CallStep, During, FileCall, HoldPoint, Meanwhile, Side};
 pub use kind::{FaultKind, script};

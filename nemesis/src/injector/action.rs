@@ -56,6 +56,7 @@ impl PendingAction {
         let FaultKind::Action { name, target } = &fault.kind else {
             return Err(failure(fault, "it is not an action".to_owned()));
         };
+        nemesis.require_permitted(fault)?;
         nemesis.notice_removals()?;
         nemesis.notice_crashes();
         nemesis.dependencies.note_action();

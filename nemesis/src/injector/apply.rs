@@ -20,6 +20,7 @@ impl Nemesis {
         if fault.kind.action().is_some() && fault.trigger.is_none() {
             return PendingAction::prepare(self, fault)?.perform().finish(self);
         }
+        self.require_permitted(fault)?;
         let instances = self.notice_removals()?;
         // Detect crashes first, so that they are not mistaken for kills by this fault.
         self.notice_crashes();
@@ -39,7 +40,7 @@ impl Nemesis {
                 lasting.map(|it| Instant::now() + it);
             return Ok(applied);
         }
-        let (effect, description) = self.effect_for(&kind)?;
+        let (effect, description) = self.permitted_effect(&kind)?;
         self.choices += 1;
         let until = lasting.map(|lasting| Instant::now() + lasting);
         let until_ms = lasting.map(|lasting| since_1970_ms().saturating_add(millis(lasting)));

@@ -39,6 +39,7 @@ impl ArmedHold {
         point: &HoldPoint,
         resets: bool,
     ) -> Result<Self, NemesisError> {
+        nemesis.require_permitted(&FaultKind::hold(target.clone(), point.clone(), Vec::new()).into())?;
         let (nodes, mut point) = (nemesis.select(target)?, point.clone());
         nemesis.choices += 1;
         if let HoldPoint::Connection { to } = &mut point {
@@ -62,6 +63,8 @@ impl ArmedHold {
         target: &Target,
         names: &[String],
     ) -> Result<Self, NemesisError> {
+        let hold = FaultKind::hold(target.clone(), HoldPoint::EachFunction, Vec::new());
+        nemesis.require_permitted(&hold.into())?;
         let nodes = nemesis.select(target)?;
         nemesis.choices += 1;
         let latch = Latch::new(HoldPoint::EachFunction, false, names.iter().cloned().collect());

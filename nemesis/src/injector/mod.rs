@@ -6,6 +6,7 @@ mod clients;
 mod dependencies;
 mod election;
 mod enforce;
+mod exclusions;
 mod exits;
 pub(crate) mod holds;
 mod inherited;
@@ -39,7 +40,7 @@ use crate::fault::link::LinkMatrix;
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
 use crate::fault::record::{FaultId, InForce, Record, Status};
-use crate::fault::{Ability, ClockFault, DiskFault, FaultKind};
+use crate::fault::{Ability, ClockFault, DiskFault, Exclusions, FaultKind};
 use crate::injector::journal::{Entry, Instances, Journal, JournalError};
 
 /// The state of a process that the nemesis killed.
@@ -70,6 +71,9 @@ pub enum NemesisError {
         /// The reason, and how to fix it.
         why: Unsupported,
     },
+    /// The user has excluded the fault, under this name.
+    #[error("`{0}` is excluded by [scope] or --except")]
+    Excluded(String),
     /// The backend failed. Anything already applied was undone, if possible.
     #[error(transparent)]
     Backend(#[from] BackendError),
@@ -152,6 +156,7 @@ pub struct Nemesis {
     rejoin: Option<membership::Rejoin>,
     /// Whether a node stops itself on purpose when a file call hangs.
     exits_on_stall: bool,
+    exclusions: Exclusions,
     /// Whether its cluster is being taken down.
     over: Arc<AtomicBool>,
 }
@@ -290,6 +295,7 @@ impl Nemesis {
             supervisor: supervisor::Supervisor::default(),
             rejoin: None,
             exits_on_stall: false,
+            exclusions: Exclusions::default(),
             over: Arc::default(),
         };
         for begun in found {

@@ -36,7 +36,7 @@ pub static PRESETS: [Preset; 8] = [
         name: "standard",
         faults: &["partition", "kill", "pause"],
         at_once: 1,
-        purpose: "all partition shapes, kills and pauses, one at a time",
+        purpose: "all partition shapes, kills and pauses, but no power failures",
     },
     Preset {
         name: "hostile",

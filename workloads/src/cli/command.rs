@@ -58,7 +58,7 @@ pub(crate) enum Command {
 Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments or input, 255 the harness failed.
 
 Examples:
-  workloads run                              test kvnode under the standard faults
+  workloads run                              test kvnode under the default faults
   workloads run --bug follower-read          catch a planted bug: invalid, exit code 1
   workloads run --nemesis partition,kill --time-limit 1m30s --seed 7
   workloads run --system etcd --workload append --nodes 3

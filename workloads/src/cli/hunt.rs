@@ -25,8 +25,8 @@ const NOT_FOR_PODS: [&str; 10] = [
     "system",
     "cluster",
 ];
-/// The flags that select the system and the results directory; the search never varies them.
-const GENERAL: [&str; 3] = ["system", "bug", "store"];
+/// The flags that select the system, its scope and the results directory; the search never varies them.
+const GENERAL: [&str; 4] = ["system", "bug", "except", "store"];
 /// The flags that the search varies, so their defaults do not apply.
 const VARIED: [&str; 10] = [
     "workload",
@@ -52,6 +52,9 @@ fn run_flags() -> Vec<Arg> {
         let flag = match id {
             "nemesis" => {
                 flag.help("Comma-separated faults to choose from, or `none`. Default: all that apply")
+            }
+            "except" => {
+                flag.help("Comma-separated faults and workloads to leave out, such as power-failure,lease")
             }
             "time_limit" => flag.help("Duration of each run's load"),
             _ if RESERVED.contains(&id) => flag.hide(true),

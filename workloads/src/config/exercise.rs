@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use nemesis::fault::MembershipChange;
-use nemesis::{FaultKind, FaultSpec, Target};
+use nemesis::{Exclusions, FaultKind, FaultSpec, Target};
 
 use crate::exercise::Script;
 use crate::system::{CustomKind, Durability, System};
@@ -47,17 +47,18 @@ pub(crate) fn rebuilds(fault: &FaultSpec) -> bool {
 }
 
 /// The fault of a family that leaves the least to hide a difference behind.
-fn representative(family: &[FaultSpec]) -> Option<FaultSpec> {
+fn representative(family: &[FaultSpec], exclusions: &Exclusions) -> Option<FaultSpec> {
     let best = family
         .iter()
         .find(|it| rebuilds(it) || it.kind.target() == Some(&Target::All));
-    let mut fault = best.or(family.first())?.clone();
-    if let FaultKind::Stop { target } | FaultKind::Upgrade { target } = &mut fault.kind
+    let fault = best.or(family.first())?.clone();
+    let mut of_all = fault.clone();
+    if let FaultKind::Stop { target } | FaultKind::Upgrade { target } = &mut of_all.kind
         && !matches!(target, Target::Named(_))
     {
         *target = Target::All;
     }
-    Some(fault)
+    Some(if exclusions.permit(&of_all) { of_all } else { fault })
 }
 
 impl super::Settings {
@@ -78,7 +79,11 @@ impl super::Settings {
         let faults = match (&self.script, &self.plan) {
             (Some(path), _) => Script::read(path)?.faults().cloned().collect(),
             (None, Some(_)) => self.families.concat(),
-            (None, None) => Vec::from_iter(self.families.iter().filter_map(|it| representative(it))),
+            (None, None) => Vec::from_iter(
+                self.families
+                    .iter()
+                    .filter_map(|it| representative(it, &self.exclusions)),
+            ),
         };
         self.families.clear();
         // Each family needs only one of its faults.

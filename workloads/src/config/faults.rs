@@ -1,4 +1,4 @@
-//! Selects a run's faults: those named, or the standard set as far as the cluster supports it.
+//! Selects a run's faults: those named, or the default set as far as the cluster supports it.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -9,12 +9,12 @@ use anyhow::{Context, Result, bail};
 use nemesis::backend::doctor::find_faketime;
 use nemesis::backend::lab::{MAX_NODES, can_be_fooled};
 use nemesis::fault::Trigger;
-use nemesis::fault::grudge::Direction;
 use nemesis::fault::target::Target;
 use nemesis::plan::{FAULT_NAMES, FaultPlan, OVERRIDABLE_FAULT_NAMES, Preset, specs_named, triggered_names};
-use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
+use nemesis::{Ability, Exclusions, FaultKind, FaultSpec, NodeId};
 
 use super::hold::Hold;
+use super::scope::{EXCLUDED, drop_excluded, is_in_scope};
 use super::triggers::holds_fsyncs;
 use super::{ClusterKind, Settings};
 use crate::analysis::SKIPPED;
@@ -114,7 +114,7 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, F
 }
 
 impl Settings {
-    /// Each name in `--nemesis`, with the faults that it stands for. Empty for the standard set, even if it is spelled out,
+    /// Each name in `--nemesis`, with the faults that it stands for. Empty for the default set, even if it is spelled out,
     /// as it is for the runs of a campaign.
     pub(crate) fn named_faults(&self) -> Result<Vec<(String, Vec<FaultSpec>)>> {
         if self.nemesis.is_empty() {
@@ -122,15 +122,31 @@ impl Settings {
         }
         let (system, nodes) = (&self.system, self.nodes);
         let spec = self.cluster_spec()?;
-        if self.nemesis == standard_set(self.workload, self.cluster, nodes, system, &spec).0 {
+        if self.nemesis
+            == default_set(
+                self.workload,
+                self.cluster,
+                nodes,
+                system,
+                &spec,
+                &self.exclusions,
+            )
+            .0
+        {
             return Ok(Vec::new());
         }
         let (dependencies, mut remaining) = (spec.dependencies(system, nodes), self.families.iter());
         let named = self.nemesis.iter().filter_map(|name| {
-            let count = families(std::slice::from_ref(name), system, nodes, &dependencies)
-                .ok()?
-                .0
-                .len();
+            let count = families(
+                std::slice::from_ref(name),
+                system,
+                nodes,
+                &dependencies,
+                &self.exclusions,
+            )
+            .ok()?
+            .0
+            .len();
             let faults: Vec<FaultSpec> = remaining.by_ref().take(count).flatten().cloned().collect();
             (!faults.is_empty()).then(|| (name.clone(), faults))
         });
@@ -139,12 +155,13 @@ impl Settings {
 }
 
 /// The default faults for a run, and the reasons for those that are skipped.
-pub(super) fn standard_set(
+pub(super) fn default_set(
     workload: AnyWorkload,
     cluster: ClusterKind,
     nodes: usize,
     system: &System,
     spec: &ClusterSpec,
+    exclusions: &Exclusions,
 ) -> (Vec<String>, Vec<LeftOut>) {
     let leaderless = !can_find_leader(system);
     let at_leaders =
@@ -167,9 +184,7 @@ pub(super) fn standard_set(
         .iter()
         .filter(|dependency| dependency.is_default && workload != AnyWorkload::Exercise)
     {
-        let kinds = ["kill", "pause", "partition"].into_iter();
-        let kinds = kinds.filter(|kind| !is_outside_scope(system, &format!("{kind}-one")));
-        added.extend(kinds.map(|kind| format!("{kind}-{}", dependency.name)));
+        added.extend(["kill", "pause", "partition"].map(|kind| format!("{kind}-{}", dependency.name)));
     }
     let has_upgrades = matches!(spec, ClusterSpec::Lab(_)) && !system.node.upgrades.is_empty();
     added.extend(has_upgrades.then(|| "upgrade".to_owned()));
@@ -216,7 +231,11 @@ pub(super) fn standard_set(
         let impossible = specs_named(name).and_then(|faults| faults.iter().find_map(|it| spec.cannot(it)));
         let needs_disk = specs_named(name).is_some_and(|faults| faults.iter().any(needs_disk));
         let no_disk = || why_not("power-failure").filter(|_| needs_disk);
-        let unpromised = || is_outside_scope(system, name).then(|| "excluded by [scope]".to_owned());
+        let unpromised = || {
+            let faults = resolve(name, system, nodes, &dependencies)?;
+            let is_excluded = !faults.iter().any(|fault| exclusions.permit(fault));
+            is_excluded.then(|| EXCLUDED.to_owned())
+        };
         match impossible
             .or_else(unpromised)
             .or_else(|| why_not(name))
@@ -252,83 +271,12 @@ fn no_power_failure(system: &System, cluster: ClusterKind) -> Option<String> {
 
 /// Whether a run in the lab with the default faults uses the simulated disk.
 pub(crate) fn simulates_disk(system: &System) -> bool {
-    no_power_failure(system, ClusterKind::Lab).is_none() && !is_outside_scope(system, "power-failure")
-}
-
-/// Whether `except` of `[scope]` rules out a fault that has this name.
-fn is_outside_scope(system: &System, name: &str) -> bool {
-    let excluded = all_named(system, &system.scope.except);
-    system.scope.except.iter().any(|excepted| excepted == name)
-        || all_named(system, &[name])
-            .iter()
-            .any(|fault| is_excluded(fault, &excluded))
-}
-
-/// Whether `except` of `[scope]` leaves `fault` among those that the system promises to survive.
-pub(crate) fn is_in_scope(system: &System, fault: &FaultSpec) -> bool {
-    !is_excluded(fault, &all_named(system, &system.scope.except))
-}
-
-/// Whether the system promises to serve again by itself after `fault`.
-pub(crate) fn promises_recovery(system: &System, fault: &FaultSpec) -> bool {
-    let unpromised = all_named(system, &system.scope.no_recovery);
-    // The kill of one named node is a case of `kill-one`.
-    let general = match &fault.kind {
-        FaultKind::Kill {
-            target: Target::Named(nodes),
-        } if nodes.len() == 1 => &FaultKind::Kill { target: Target::One }.into(),
-        _ => fault,
+    let power_failure = FaultKind::PowerFailure {
+        target: Target::One,
+        torn: false,
     };
-    let mut companions = Hold::of(fault).map_or(Vec::new(), |hold| hold.companions());
-    companions.extend(fault.scripted());
-    !companions
-        .iter()
-        .chain([fault, general])
-        .any(|it| is_excluded(it, &unpromised))
-}
-
-fn all_named(system: &System, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
-    let named = |name: &str| {
-        system
-            .deployment
-            .faults_named(name, MAX_NODES)
-            .or_else(|| specs_named(name))
-    };
-    names
-        .iter()
-        .filter_map(|name| named(name.as_ref()))
-        .flatten()
-        .collect()
-}
-
-/// Whether `fault`, or a milder form of it, is among the `excluded` faults.
-pub(crate) fn is_excluded(fault: &FaultSpec, excluded: &[FaultSpec]) -> bool {
-    let kind = match &fault.kind {
-        // `hold-fsync` ends in a power failure, so excluding power failures excludes it too.
-        FaultKind::HoldFsync { .. } => &FaultKind::PowerFailure {
-            target: Target::All,
-            torn: false,
-        },
-        kind => kind,
-    };
-    let covers = |excluded: &FaultSpec| match (&excluded.kind, kind) {
-        _ if excluded.trigger.is_some() => excluded.label() == fault.label(),
-        (FaultKind::Kill { target }, _) => killed(&kind.clone().into()).as_ref() == Some(target),
-        (FaultKind::PowerFailure { target, torn: false }, FaultKind::PowerFailure { target: other, .. }) => {
-            target == other
-        }
-        (
-            FaultKind::Partition { shape, direction },
-            FaultKind::Partition { shape: other, .. } | FaultKind::Flap { shape: other, .. },
-        ) if *direction == Direction::Both => shape == other,
-        (FaultKind::Storm { with }, FaultKind::Storm { .. }) if with.is_empty() => true,
-        // Excluding pauses also excludes holds of functions, because a held thread misses its deadlines just as a
-        // paused node does.
-        (FaultKind::Pause { .. }, _) if Hold::of(fault).is_some_and(|it| it.is_of_function()) => true,
-        (FaultKind::Hold { .. }, _) => excluded.kind.family() == kind.family(),
-        _ => excluded.kind == *kind,
-    };
-    excluded.iter().any(covers)
+    no_power_failure(system, ClusterKind::Lab).is_none()
+        && is_in_scope(system, MAX_NODES, &power_failure.into())
 }
 
 /// The nodes that a fault kills.
@@ -382,14 +330,14 @@ pub(crate) fn is_fault(name: &str) -> bool {
 }
 
 /// A fault of one named node, and the node's number: `partition-n1`, `pause-n2`, `kill-n3`.
-fn at_a_node(name: &str) -> Option<(usize, FaultSpec)> {
+pub(super) fn at_a_node(name: &str) -> Option<(usize, FaultSpec)> {
     let (kind, node) = name.rsplit_once('-')?;
     let number = node.strip_prefix('n')?.parse().ok()?;
     Some((number, aimed_at_each(kind, &[NodeId::numbered(number)])?.pop()?))
 }
 
 /// The faults that `kill-SERVICE` and the like stand for.
-pub(crate) fn of_a_dependency(name: &str, dependencies: &[Dependency]) -> Option<Vec<FaultSpec>> {
+fn of_a_dependency(name: &str, dependencies: &[Dependency]) -> Option<Vec<FaultSpec>> {
     let mut dependencies = dependencies.iter().filter(|it| !it.nodes.is_empty());
     dependencies
         .find_map(|it| aimed_at_each(name.strip_suffix(it.name.as_str())?.strip_suffix('-')?, &it.nodes))
@@ -400,14 +348,28 @@ pub(crate) fn is_fault_of(system: &System, name: &str) -> bool {
     system.deployment.faults_named(name, MAX_NODES).is_some()
 }
 
+/// The faults of a family's `name`, which the system file may define.
+pub(super) fn resolve(
+    name: &str,
+    system: &System,
+    nodes: usize,
+    dependencies: &[Dependency],
+) -> Option<Vec<FaultSpec>> {
+    (system.deployment.faults_named(name, nodes))
+        .or_else(|| specs_named(name))
+        .or_else(|| of_a_dependency(name, dependencies))
+        .or_else(|| pod_deletion(name))
+}
+
 /// Resolves the names given to `--nemesis`. Returns a family of faults for each name, the maximum number of concurrent
-/// faults, and a note for each fault that is skipped because the leader cannot be found. `none` cannot be combined with
-/// other names.
+/// faults, and a note for each fault that is skipped because it is excluded, or the leader cannot be found. `none`
+/// cannot be combined with other names.
 pub(super) fn families(
     typed: &[String],
     system: &System,
     nodes: usize,
     dependencies: &[Dependency],
+    exclusions: &Exclusions,
 ) -> Result<(Vec<Vec<FaultSpec>>, usize, Vec<LeftOut>)> {
     let deployment = &system.deployment;
     if typed == ["none"] {
@@ -416,6 +378,7 @@ pub(super) fn families(
     let can_find_leader = can_find_leader(system);
     let mut families: Vec<Vec<FaultSpec>> = Vec::new();
     let mut at_once = 1;
+    let mut left_out = Vec::new();
     for (i, name) in typed.iter().enumerate() {
         if typed[..i].contains(name) {
             bail!("fault `{name}` is named twice");
@@ -428,11 +391,7 @@ pub(super) fn families(
         {
             bail!("fault `{name}` targets {unknown}, but the cluster has only the nodes n1 to n{nodes}");
         }
-        let found = deployment
-            .faults_named(name, nodes)
-            .or_else(|| specs_named(name))
-            .or_else(|| of_a_dependency(name, dependencies));
-        if let Some(found) = found.or_else(|| pod_deletion(name)) {
+        let mut named = if let Some(found) = resolve(name, system, nodes, dependencies) {
             if !can_find_leader && found.iter().all(FaultSpec::needs_leader) {
                 bail!(
                     "fault `{name}` depends on the leader, but the file of system {} does not say how to find it: \
@@ -440,17 +399,17 @@ pub(super) fn families(
                     system.name
                 );
             }
-            families.push(found);
+            vec![found]
         } else if let Some(name) = name.strip_prefix(PREFIX) {
-            families.push(vec![scenario::named(name, system, nodes)?]);
+            vec![vec![scenario::named(name, system, nodes)?]]
         } else if let Some(preset) = Preset::named(name) {
-            families.extend(preset.specs());
             at_once = at_once.max(preset.at_once);
+            preset.specs()
         } else if let Some((node, fault)) = at_a_node(name) {
             if !(1..=nodes).contains(&node) {
                 bail!("fault `{name}`: the cluster has only the nodes n1 to n{nodes}");
             }
-            families.push(vec![fault]);
+            vec![vec![fault]]
         } else {
             let triggered = triggered_names();
             let meant = nearest(
@@ -464,7 +423,9 @@ pub(super) fn families(
             )
             .map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));
             bail!("unknown fault `{name}`{meant}; see `workloads list`, or use `none` for no faults");
-        }
+        };
+        left_out.extend(drop_excluded(name, &mut named, exclusions)?);
+        families.extend(named);
     }
     // A scenario is refused later, with its step.
     let is_aimed = |fault: &FaultSpec| fault.needs_leader() && fault.script().is_none();
@@ -472,19 +433,17 @@ pub(super) fn families(
         .iter()
         .flatten()
         .filter(|it| !can_find_leader && is_aimed(it));
-    let leaderless = needs_leader
-        .map(|fault| LeftOut::Fault {
-            name: fault.to_string(),
-            why: format!("the file of system {} has no [leader]", system.name),
-        })
-        .collect();
+    left_out.extend(needs_leader.map(|fault| LeftOut::Fault {
+        name: fault.to_string(),
+        why: format!("the file of system {} has no [leader]", system.name),
+    }));
     if !can_find_leader {
         families
             .iter_mut()
             .for_each(|family| family.retain(|fault| !is_aimed(fault)));
         families.retain(|family| !family.is_empty());
     }
-    Ok((families, at_once, leaderless))
+    Ok((families, at_once, left_out))
 }
 
 #[cfg(test)]
@@ -496,26 +455,15 @@ mod tests {
     }
 
     #[test]
-    fn no_recovery_covers_the_kill_of_a_named_node() {
-        let mut system = System::find("kvnode").expect("shipped");
-        let target = Target::Named(vec!["n1".parse().expect("a node")]);
-        let kill = FaultKind::Kill { target }.into();
-        for (name, is_promised) in [("kill", false), ("kill-one", false), ("kill-all", true)] {
-            system.scope.no_recovery = names(&[name]);
-            assert_eq!(promises_recovery(&system, &kill), is_promised, "{name}");
-        }
-    }
-
-    #[test]
     fn leader_faults_are_dropped_without_a_leader_query() {
         let knows = System::find("kvnode").expect("shipped");
         let mut silent = knows.clone();
         (silent.leader, silent.requests.leader) = (None, None);
         for typed in [names(&["partition", "pause"]), names(&["hostile"])] {
-            let (all, _, nothing) = families(&typed, &knows, 5, &[]).expect("known");
+            let (all, _, nothing) = families(&typed, &knows, 5, &[], &Exclusions::default()).expect("known");
             assert!(all.iter().flatten().any(FaultSpec::needs_leader), "{typed:?}");
             assert_eq!(nothing, []);
-            let (some, _, said) = families(&typed, &silent, 5, &[]).expect("known");
+            let (some, _, said) = families(&typed, &silent, 5, &[], &Exclusions::default()).expect("known");
             assert!(
                 !some.is_empty() && !some.iter().flatten().any(FaultSpec::needs_leader),
                 "{some:?}"
@@ -527,11 +475,27 @@ mod tests {
                 "{said}"
             );
         }
-        assert!(families(&names(&["pause-leader", "kill-n5"]), &knows, 5, &[]).is_ok());
-        let error = families(&names(&["kill-n6"]), &knows, 5, &[]).expect_err("there is none");
+        assert!(
+            families(
+                &names(&["pause-leader", "kill-n5"]),
+                &knows,
+                5,
+                &[],
+                &Exclusions::default()
+            )
+            .is_ok()
+        );
+        let error = families(&names(&["kill-n6"]), &knows, 5, &[], &Exclusions::default())
+            .expect_err("there is none");
         assert!(error.to_string().contains("n1 to n5"), "{error}");
-        let error =
-            families(&names(&["pause", "pause-leader"]), &silent, 5, &[]).expect_err("asked for by name");
+        let error = families(
+            &names(&["pause", "pause-leader"]),
+            &silent,
+            5,
+            &[],
+            &Exclusions::default(),
+        )
+        .expect_err("asked for by name");
         assert!(error.to_string().contains("add [leader] to it"), "{error}");
     }
 }

@@ -9,6 +9,7 @@ mod load;
 mod omitted;
 mod scenario;
 pub(crate) mod schedule;
+mod scope;
 mod spec;
 pub(crate) mod storm;
 #[cfg(test)]
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use nemesis::{FaultPlan, FaultSpec};
+use nemesis::{Exclusions, FaultPlan, FaultSpec};
 
 use crate::cluster::kubernetes::Link;
 use crate::cluster::{ClusterSpec, LabNetwork, Provisioner};
@@ -34,11 +35,9 @@ use crate::workload::OwnWorkload;
 pub(crate) use exercise::rebuilds;
 pub use faults::DEFAULT_FAULTS;
 pub(crate) use faults::is_fault;
-pub(crate) use faults::{
-    LeftOut, fuse_error, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
-    simulates_disk,
-};
+pub(crate) use faults::{LeftOut, fuse_error, is_fault_of, killed, simulates_disk};
 pub(crate) use fit::{prefers_write_once, unsupported_by};
+pub(crate) use scope::{exclusions, is_in_scope, is_workload, promises_recovery};
 pub(crate) use spec::flags::command_on;
 pub(crate) use spec::jobs::{JobOptions, Privilege, require_lab};
 pub(crate) use spec::placement::Placement;
@@ -64,6 +63,8 @@ pub(crate) struct Settings {
     pub(crate) own: Option<Arc<OwnWorkload>>,
     /// The faults that the names in `nemesis` stand for. Each family is injected once before any is repeated.
     pub(crate) families: Vec<Vec<FaultSpec>>,
+    /// The faults that `[scope]` and `--except` rule out. The nemesis refuses them.
+    pub(crate) exclusions: Exclusions,
     /// The faults that this run cannot inject.
     pub(crate) left_out: Vec<LeftOut>,
     /// A given plan and its file; otherwise faults are drawn from the seed.
@@ -125,6 +126,11 @@ impl Settings {
     /// The accepted bugs of the flags and of the system file.
     pub(crate) fn known_bugs(&self) -> Vec<KnownBug> {
         [&self.known_bug[..], &self.system.known_bugs].concat()
+    }
+
+    /// Whether the cluster promises to serve again by itself after `fault`.
+    pub(crate) fn promises_recovery(&self, fault: &FaultSpec) -> bool {
+        promises_recovery(&self.system, self.nodes, fault)
     }
 
     /// Whether the online checker stops the load. It cannot tell a known bug from a new one.

@@ -5,7 +5,7 @@ use nemesis::fault::HoldPoint;
 use nemesis::fault::script::{Condition, Point, Step, Verb};
 use nemesis::{FaultKind, FaultSpec, Target};
 
-use super::faults::is_in_scope;
+use super::scope::refusal;
 use super::{Settings, triggers};
 use crate::cluster::ClusterSpec;
 use crate::system::scenario::place;
@@ -15,9 +15,7 @@ pub(super) fn check(config: &Settings, cluster: &ClusterSpec) -> Result<()> {
     for script in config.families.iter().flatten().filter_map(FaultSpec::script) {
         for (number, (step, fault)) in script.steps.iter().zip(script.faults()).enumerate() {
             let fault = fault.map(FaultSpec::from);
-            let excluded =
-                (fault.as_ref()).filter(|it| config.plan.is_none() && !is_in_scope(&config.system, it));
-            let why = (excluded.map(|it| format!("`except` of [scope] rules out `{it}`")))
+            let why = (fault.as_ref().and_then(|it| excluded(config, it)))
                 .or_else(|| cluster.cannot(fault.as_ref()?))
                 .or_else(|| obstacle(config, cluster, step, fault.as_ref()));
             if let Some(why) = why {
@@ -26,6 +24,11 @@ pub(super) fn check(config: &Settings, cluster: &ClusterSpec) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn excluded(config: &Settings, fault: &FaultSpec) -> Option<String> {
+    let rule = config.exclusions.rule(fault)?;
+    Some(refusal(&fault.to_string(), rule))
 }
 
 fn obstacle(
@@ -65,8 +68,10 @@ fn obstacle(
                 _ => HoldPoint::EachCall,
             };
             let hold = FaultKind::hold(Target::All, point, Vec::new()).into();
-            return cluster
-                .cannot(&hold)
+            // A recorded storm arms the saves at which it kills, and holds nothing there.
+            return excluded(config, &hold)
+                .filter(|_| config.plan.is_none())
+                .or_else(|| cluster.cannot(&hold))
                 .or_else(|| triggers::unsupported(config, &hold));
         }
         _ => return None,

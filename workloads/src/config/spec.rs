@@ -100,7 +100,7 @@ pub(crate) struct RunSpec {
     #[arg(long, default_value = "mix", hide_default_value = true, value_parser = workload, value_name = "NAME")]
     #[serde(with = "text")]
     pub(crate) workload: AnyWorkload,
-    /// Comma-separated faults, or `none`. Default: the standard set (see `list`)
+    /// Comma-separated faults, or `none`. Default: partitions, kills, pauses and power failures (see `list`)
     #[arg(long, value_delimiter = ',', value_name = "FAULT,...")]
     pub(crate) nemesis: Vec<String>,
     /// Duration of the load, such as 30, 30s or 1m30s. Without this flag the load is extended, up to 5m, if a slow
@@ -123,7 +123,11 @@ pub(crate) struct RunSpec {
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "N")]
     pub(crate) seed: u64,
 
-    /// Run this scenario of the system file, or a built-in one (see `scenarios`), instead of the standard faults
+    /// Comma-separated faults to leave out, with their harsher forms, as `except` in `[scope]` does
+    #[arg(long, value_delimiter = ',', value_name = "NAME,...", help_heading = FAULTS)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) except: Vec<String>,
+    /// Run this scenario of the system file, or a built-in one (see `scenarios`), instead of the default faults
     #[arg(long, conflicts_with_all = ["nemesis", "plan", "at_once"], value_name = "NAME", help_heading = FAULTS)]
     #[serde(skip)]
     pub(crate) scenario: Option<String>,

@@ -10,7 +10,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::Settings;
-use super::faults::{is_in_scope, promises_recovery, simulates_disk};
+use super::faults::simulates_disk;
 use super::hold::Hold;
 use crate::analysis::consistency::Consistency;
 use crate::cluster::ClusterSpec;
@@ -107,7 +107,7 @@ pub(crate) fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart
         let fault = &Hold::of(fault).map_or(fault.clone(), |it| {
             FaultKind::hold(it.target, it.point, Vec::new()).into()
         });
-        is_in_scope(system, fault) && promises_recovery(system, fault) && cluster.cannot(fault).is_none()
+        config.exclusions.permit(fault) && config.promises_recovery(fault) && cluster.cannot(fault).is_none()
     };
     let has_switch =
         cluster.is_on_loopback() || matches!(cluster, ClusterSpec::Lab(network) if network.has_switch());

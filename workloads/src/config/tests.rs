@@ -49,7 +49,7 @@ fn every_flag_survives_the_file_and_the_command() {
          --known-bug stale-read=b --script s.json --no-control --stall-control --spare *.log --discard-data --capture none \
          --trace-writes --short-wait --bursts 4 --param a=1 --param b=c=d --simulate --timing-seed 3 --guest-latency 0s \
          --guest-memory 64 --guest-timeout 1s --branch 1,2,3",
-        "--plan p.json --phases 2s:50,1s:900:set --endpoints a:1,b:2",
+        "--plan p.json --except kill,pause --phases 2s:50,1s:900:set --endpoints a:1,b:2",
         "--scenario s --cluster compose --compose-file /c.yml --services a,b",
         "--cluster kubernetes --namespace n --selector a=b --context c --container d --image e --yes",
     ];

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use nemesis::fault::MembershipChange;
-use nemesis::{FaultKind, FaultPlan, FaultSpec};
+use nemesis::{Exclusions, FaultKind, FaultPlan, FaultSpec};
 use rand::RngExt;
 
-use super::faults::{LeftOut, families, planned, standard_set};
+use super::faults::{LeftOut, default_set, families, planned};
 use super::fit::{fitting_workload, unsupported_by};
 use super::schedule::Schedule;
+use super::scope::{exclusions, refusal};
 use super::spec::jobs::require_lab;
 use super::spec::{ClusterKind, Flag, RunSpec, placement};
 use super::{Settings, schedule, triggers};
@@ -41,6 +42,7 @@ impl Settings {
         if let Some(model) = &spec.consistency {
             system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
         }
+        system.scope.except.extend_from_slice(&spec.except);
         spec.take_defaults(&system)?;
         spec.workload = choose_workload(&system, &spec)?;
         let cluster = spec.place(&system)?;
@@ -50,7 +52,9 @@ impl Settings {
             spec.nodes = system.sizes()[0].into();
         }
         check_size(&system, &spec, &cluster)?;
-        let mut faults = ChosenFaults::of(&system, &spec, &cluster)?;
+        let dependencies = cluster.dependencies(&system, spec.nodes);
+        let exclusions = exclusions(&system.scope.except, &system, spec.nodes, &dependencies)?;
+        let mut faults = ChosenFaults::of(&system, &spec, &cluster, &exclusions)?;
         faults
             .left_out
             .extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
@@ -67,6 +71,7 @@ impl Settings {
             system,
             own: None,
             families: faults.families,
+            exclusions,
             left_out: faults.left_out,
             plan: faults.plan,
             cluster: spec.cluster_kind(),
@@ -85,6 +90,11 @@ impl Settings {
         self.mix_storms(cluster)?;
         self.fit_holds(cluster);
         self.adapt_to_exercise()?;
+        for fault in self.families.iter().flatten() {
+            if let Some(rule) = self.exclusions.rule(fault) {
+                bail!(refusal(&fault.to_string(), rule));
+            }
+        }
         self.bursts = self.largest_burst();
         self.trace_writes = self.traces_writes();
         self.omitted.clear();
@@ -101,7 +111,7 @@ impl Settings {
     }
 }
 
-/// The faults of a run: those of `--plan`, those of `--nemesis`, or the standard set.
+/// The faults of a run: those of `--plan`, those of `--nemesis`, or the default set.
 struct ChosenFaults {
     plan: Option<(PathBuf, FaultPlan)>,
     names: Vec<String>,
@@ -111,7 +121,7 @@ struct ChosenFaults {
 }
 
 impl ChosenFaults {
-    fn of(system: &System, spec: &RunSpec, cluster: &ClusterSpec) -> Result<Self> {
+    fn of(system: &System, spec: &RunSpec, cluster: &ClusterSpec, exclusions: &Exclusions) -> Result<Self> {
         let plan = spec
             .plan_file
             .as_deref()
@@ -122,12 +132,17 @@ impl ChosenFaults {
             None if spec.omits(Flag::Nemesis) && cluster.is_faultless() => {
                 (Vec::new(), vec![LeftOut::Everything])
             }
-            None if spec.omits(Flag::Nemesis) => {
-                standard_set(spec.workload, spec.cluster_kind(), spec.nodes, system, cluster)
-            }
+            None if spec.omits(Flag::Nemesis) => default_set(
+                spec.workload,
+                spec.cluster_kind(),
+                spec.nodes,
+                system,
+                cluster,
+                exclusions,
+            ),
             None => (spec.nemesis.clone(), Vec::new()),
         };
-        let (mut families, at_once, leaderless) = match &plan {
+        let (mut families, at_once, skipped) = match &plan {
             Some((_, plan)) => (
                 vec![plan.steps.iter().map(|step| step.fault.clone()).collect()],
                 1,
@@ -138,9 +153,10 @@ impl ChosenFaults {
                 system,
                 spec.nodes,
                 &cluster.dependencies(system, spec.nodes),
+                exclusions,
             )?,
         };
-        left_out.extend(leaderless);
+        left_out.extend(skipped);
         left_out.extend(
             spec.workload
                 .ignored_key_life(spec.operations_per_key)

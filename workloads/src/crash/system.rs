@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use nemesis::FaultKind;
-use nemesis::backend::lab::{LabHandle, Net};
+use nemesis::backend::lab::{LabHandle, MAX_NODES, Net};
 use nemesis::disk::Trace;
+use nemesis::{FaultKind, Target};
 use parking_lot::Mutex;
 
 use super::args::CrashArgs;
@@ -27,7 +27,7 @@ use super::workload::{Past, Violation, Workload};
 use crate::client::exercise::Exerciser;
 use crate::cluster::binary::Binary;
 use crate::cluster::{Boot, LabSpec, Restartable, StartPlan};
-use crate::config::{default_recovery_limit, is_in_scope, promises_recovery};
+use crate::config::{default_recovery_limit, exclusions, is_in_scope, promises_recovery};
 use crate::exercise::EXERCISE;
 use crate::record::folder::RunDir;
 use crate::record::system_files::SystemFiles;
@@ -90,6 +90,12 @@ pub(super) fn find(args: &CrashArgs, typed: &str) -> Result<System> {
     system.require_command()?;
     system.defaults.disk = args.disk.unwrap_or(system.defaults.disk);
     system.scope.except.extend_from_slice(&args.except);
+    let outage = FaultKind::Kill { target: Target::All }.into();
+    if let Some(rule) = exclusions(&system.scope.except, &system, MAX_NODES, &[])?.rule(&outage) {
+        bail!(
+            "every crash state is a kill of all nodes, but [scope] excludes `{rule}`; use `workloads hunt` instead"
+        );
+    }
     Ok(system)
 }
 
@@ -100,8 +106,9 @@ pub(super) fn operator_actions(system: &System, nodes: usize) -> impl Iterator<I
         .faults
         .keys()
         .filter_map(move |name| deployment.faults_named(name, nodes)?.pop());
-    let actions = faults
-        .filter(|it| it.kind.action().is_some() && is_in_scope(system, it) && promises_recovery(system, it));
+    let actions = faults.filter(move |it| {
+        it.kind.action().is_some() && is_in_scope(system, nodes, it) && promises_recovery(system, nodes, it)
+    });
     actions.map(|it| it.kind)
 }
 

@@ -128,11 +128,13 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         owner,
     };
     let cluster = provisioner.start(&plan, &runtime).and_then(|mut cluster| {
+        cluster.nemesis.lock().exclude(config.exclusions.clone());
         cluster.proxy_clients(plan.faults, plan.system, &dir)?;
         Ok(cluster)
     });
     let live = Arc::new(Live::new(config.time_limit));
     let signals = Signals::install(&runtime, &live)?;
+    signals::limit_the_stop()?;
     let outcome = cluster.and_then(|cluster| {
         let outcome = plan_faults(config, &cluster, &dir).and_then(|schedule| {
             let run = Run {

@@ -66,6 +66,7 @@ pub(crate) fn with_player<T>(
         owner: std::process::id(),
     };
     let cluster = provisioner.start(&plan, &runtime)?;
+    cluster.nemesis.lock().exclude(config.exclusions.clone());
     let signals = Signals::install(&runtime, &live)?;
     let run = Run {
         config,

@@ -45,6 +45,7 @@ mod released;
 mod results;
 mod roles;
 mod rules;
+mod scope;
 mod secrets;
 mod serve;
 mod services;

@@ -11,7 +11,6 @@ use anyhow::{Context, Result, ensure};
 use super::Controls;
 use crate::campaign::Verdict;
 use crate::campaign::experiment::{Change, Recipe};
-use crate::config::is_in_scope;
 use crate::finding::{Control, Trigger, fault_kind, includes, principal};
 use crate::judge::KnownBugRequest;
 use crate::record::results::Validity;
@@ -37,7 +36,7 @@ pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Resu
             // Do not add a pause to the `exercise` workload. That workload only compares the data of an idle system
             // before and after a fault, so a pause would test nothing.
             let is_refused = config.workload == AnyWorkload::Exercise && fault.kind.name() == "pause";
-            !is_refused && is_in_scope(&config.system, fault) && cluster.cannot(fault).is_none()
+            !is_refused && config.exclusions.permit(fault) && cluster.cannot(fault).is_none()
         })
     };
     let (mut evidence, mut not_checked) = (Vec::new(), Vec::new());

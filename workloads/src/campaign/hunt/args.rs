@@ -24,9 +24,6 @@ pub(crate) struct HuntArgs {
     /// Seed for the search; other seeds give other runs
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub(crate) seed: u64,
-    /// Comma-separated faults and workloads to leave out, such as power-failure,lease
-    #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
-    pub(crate) except: Vec<String>,
     /// Search on after a finding, with other workloads and faults, until the budget ends
     #[arg(long)]
     pub(crate) keep_going: bool,

@@ -30,10 +30,10 @@ pub(super) struct Link {
 impl Link {
     /// Whether this scenario must be the last of its run, because the cluster may have lost a replica or stopped
     /// serving after it. A further scenario could then exceed what the system promises to withstand.
-    fn is_final(&self, system: &System) -> bool {
+    fn is_final(&self, system: &System, nodes: u8) -> bool {
         self.steps.iter().any(|FaultStep { fault, .. }| {
             is_damage(fault)
-                || !promises_recovery(system, fault)
+                || !promises_recovery(system, nodes.into(), fault)
                 || matches!(
                     fault.kind,
                     FaultKind::Membership { .. }
@@ -49,13 +49,15 @@ impl Link {
 /// The scenarios of one run.
 pub(super) struct Chain<'a> {
     system: &'a System,
+    nodes: u8,
     links: Vec<Link>,
 }
 
 impl<'a> Chain<'a> {
-    pub(super) fn new(system: &'a System, first: Link) -> Self {
+    pub(super) fn new(system: &'a System, nodes: u8, first: Link) -> Self {
         Self {
             system,
+            nodes,
             links: vec![first],
         }
     }
@@ -71,8 +73,13 @@ impl<'a> Chain<'a> {
     /// Adds a scenario at the end, or just before the one that must be last. Drops it if both must be last, or if the
     /// run would then outlast `limit`.
     pub(super) fn offer(&mut self, link: Link, limit: Duration) {
-        let is_closed = self.links.last().is_some_and(|last| last.is_final(self.system));
-        if !(is_closed && link.is_final(self.system)) && self.length() + BETWEEN + link.length <= limit {
+        let is_closed = self
+            .links
+            .last()
+            .is_some_and(|last| last.is_final(self.system, self.nodes));
+        if !(is_closed && link.is_final(self.system, self.nodes))
+            && self.length() + BETWEEN + link.length <= limit
+        {
             self.links.insert(self.links.len() - usize::from(is_closed), link);
         }
     }

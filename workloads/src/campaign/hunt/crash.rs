@@ -101,7 +101,7 @@ impl Planned {
             // A turn would take a store that needs this longer limit for one that hangs.
             || config.least_recovery_limit() > default_recovery_limit(&config.system)
             || is_cluster && typed.consistency.is_some()
-            || args.except.iter().any(|name| name == "power-failure");
+            || typed.except.iter().any(|name| name == "power-failure");
         let is_possible = config.is_in_lab() && !config.is_on_loopback() && space.sizes[0].survives_outage();
         // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
         let flags = [
@@ -112,7 +112,7 @@ impl Planned {
         ];
         let flags = (flags.into_iter())
             .chain((!args.keep_going).then(|| "--stop-on-first".to_owned()))
-            .chain(args.except.iter().map(|name| format!("--except={name}")))
+            .chain(typed.except.iter().map(|name| format!("--except={name}")))
             .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
             .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")));
         let planned = Self {

@@ -6,12 +6,12 @@
 use anyhow::Result;
 use nemesis::fault::{DiskFault, Event, HoldPoint, MembershipChange, Side, StormPart, Trigger};
 use nemesis::plan::{FaultStep, specs_named};
-use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
+use nemesis::{Ability, Exclusions, FaultKind, FaultSpec, NodeId, Shape, Target};
 
 use crate::cluster::ClusterSpec;
 pub(super) use crate::config::killed;
 use crate::config::triggers::unsupported;
-use crate::config::{Settings, is_excluded, promises_recovery, storm};
+use crate::config::{Settings, storm};
 use crate::system::{DriverKind, aimed_at_each};
 
 /// Standard faults, each with its related faults. Wherever the standard fault is used, the related ones can be injected
@@ -61,19 +61,14 @@ pub(super) struct FaultSet {
     /// Whether the hunt may hold functions, and so traces the nodes.
     pub(super) may_hold_functions: bool,
     /// What the system does not promise to withstand.
-    excluded: Vec<FaultSpec>,
+    excluded: Exclusions,
     /// The names of the events that faults can wait for.
     events: Vec<&'static str>,
 }
 
 impl FaultSet {
     /// The faults of the run `config`. Unless the user chose them (`chosen`), adds related faults and the system's own.
-    pub(super) fn of(
-        config: &Settings,
-        chosen: bool,
-        triggers: bool,
-        excluded: Vec<FaultSpec>,
-    ) -> Result<Self> {
+    pub(super) fn of(config: &Settings, chosen: bool, triggers: bool, excluded: Exclusions) -> Result<Self> {
         let spec = config.cluster_spec()?;
         let names = (spec.nodes()).unwrap_or_else(|| (1..=config.nodes).map(NodeId::numbered).collect());
         let mut all = config.families.concat();
@@ -129,7 +124,7 @@ impl FaultSet {
             && set.may_hold(&of_function)
             && config.simulation.is_none()
             && set.permits(&of_function)
-            && promises_recovery(&config.system, &of_function)
+            && config.promises_recovery(&of_function)
             && unsupported(config, &of_function).is_none();
         // A worker without files does not notice its disk, so such faults go to each of the other nodes.
         let roles = Vec::from_iter(partial_roles(config));
@@ -184,8 +179,7 @@ impl FaultSet {
             });
             let is_kill = matches!(kill.kind, FaultKind::Kill { .. }) && kill.trigger.is_none();
             // `[scope]` and `--except` may speak only of kills, and mean any loss of a process.
-            let is_promised =
-                |fault: &FaultSpec| set.permits(fault) && promises_recovery(&config.system, fault);
+            let is_promised = |fault: &FaultSpec| set.permits(fault) && config.promises_recovery(fault);
             let is_fair = !chosen
                 && [kill, &stop, &aimed(&stop, Target::One)]
                     .into_iter()
@@ -312,7 +306,7 @@ impl FaultSet {
 
     /// Whether neither the fault nor a milder form of it is excluded.
     pub(super) fn permits(&self, fault: &FaultSpec) -> bool {
-        !is_excluded(fault, &self.excluded)
+        self.excluded.permit(fault)
     }
 
     /// Whether the user's choice of faults includes this hold.

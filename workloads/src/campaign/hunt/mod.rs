@@ -164,11 +164,13 @@ impl Hunt {
     /// The settings that must match for a hunt to resume.
     fn settings(&self) -> Vec<String> {
         let args = &self.args;
+        let mut pins = self.space.pins.clone();
+        let except = std::mem::take(&mut pins.except);
         vec![
-            self.space.pins.digest(),
+            pins.digest(),
             format!("seed {}", args.seed),
             format!("faults {}", self.space.config.nemesis.join(",")),
-            format!("except {}", args.except.join(",")),
+            format!("except {}", except.join(",")),
             format!("triggers {}", !args.no_triggers),
         ]
     }
@@ -202,10 +204,13 @@ impl Hunt {
         }
         let path = out.join("trials.jsonl");
         if self.args.fresh {
-            stages.iter().for_each(|name| owned::remove(&out.join(name)));
             Journal::<Entry>::begin_anew(&path)?;
         }
         let mut journal = Journal::<Entry>::open(&path, &edition)?;
+        // Only the hunt that holds the journal may delete anything.
+        if self.args.fresh {
+            stages.iter().for_each(|name| owned::remove(&out.join(name)));
+        }
         // Start over: whatever prevented the system from starting may have been fixed since.
         if journal.entries().iter().all(Entry::is_broken) {
             drop(journal);
@@ -246,8 +251,12 @@ impl Hunt {
             (_, Some(steps)) => {
                 write_whole(spec.plan_file.insert(plan.to_owned()), steps.to_json().as_bytes())?;
             }
-            // That workload has faults of its own.
-            _ if is_exercise => {}
+            // That workload has default faults of its own.
+            _ if is_exercise => {
+                if let Some(chosen) = &self.space.chosen_faults {
+                    spec.give(Flag::Nemesis).nemesis.clone_from(chosen);
+                }
+            }
             (Faults::Paced(names), _) => {
                 spec.give(Flag::Nemesis).nemesis = names.split(',').map(str::to_owned).collect();
             }

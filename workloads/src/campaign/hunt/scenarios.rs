@@ -59,7 +59,8 @@ pub(super) fn measure(mut plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     let mut with = vec![StormPart::Partition, StormPart::Hold, StormPart::KillAll];
     with.retain(|part| plan.faults.storm.contains(part));
     let crashes = plan.matching(|it| {
-        matches!(it.kind, FaultKind::Kill { .. }) && promises_recovery(&plan.config.system, it)
+        matches!(it.kind, FaultKind::Kill { .. })
+            && promises_recovery(&plan.config.system, plan.faults.nodes.into(), it)
     });
     let crash = crashes.and_then(|all| all.into_iter().min_by_key(|it| killed(it) != Some(Target::All)));
     match crash.or_else(|| plan.faults.all().first().cloned()) {
@@ -282,7 +283,7 @@ pub(super) fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     let majority = pause(Target::Majority);
     if plan.round == 0
         && plan.faults.all().contains(&majority)
-        && promises_recovery(&plan.config.system, &majority)
+        && promises_recovery(&plan.config.system, plan.faults.nodes.into(), &majority)
     {
         plan.inject_for(pause(Target::All), plan.pace.takeover());
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use checker::ModelName;
 use nemesis::backend::lab::MAX_NODES;
-use nemesis::plan::{FAULT_NAMES, specs_named};
+use nemesis::plan::specs_named;
 use nemesis::{Ability, FaultSpec};
 
 use super::args::HuntArgs;
@@ -13,9 +13,9 @@ use super::faults::{FaultSet, is_damage};
 use super::runnable;
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::{
-    ClusterKind, Flag, LeftOut, RunSpec, Settings, of_a_dependency, prefers_write_once, workload,
+    ClusterKind, Flag, LeftOut, RunSpec, Settings, exclusions, is_workload, prefers_write_once, workload,
 };
-use crate::system::{System, nearest};
+use crate::system::System;
 use crate::workload::{AnyWorkload, LoadOptions, Stress, WRITE_ONCE, Workload};
 
 /// The workloads that most runs use, in order of preference. They expose the most effects of faults.
@@ -59,6 +59,8 @@ impl Supported {
 pub(super) struct Space {
     /// The spec that every run starts from. The search chooses what it omits.
     pub(super) pins: RunSpec,
+    /// The names in `--nemesis`, if it was given.
+    pub(super) chosen_faults: Option<Vec<String>>,
     /// Whether the command line sets the rate. That of the system file is among the pins too.
     pub(super) is_rate_typed: bool,
     pub(super) budget: Duration,
@@ -80,9 +82,9 @@ impl Space {
     /// The search space, restricted by the user's flags (`typed`) and the exclusions.
     pub(super) fn new(typed: &RunSpec, args: &HuntArgs) -> Result<Self> {
         let mut system = System::find(&typed.system_name)?;
-        // Take the exclusions out of the system file. The hunt applies them itself, because it uses more faults than a
-        // run does.
-        let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
+        // The probes below have no exclusions, so that a hunt keeps the relatives of an excluded fault. Its runs have all.
+        let of_file = std::mem::take(&mut system.scope.except);
+        let except = [&typed.except[..], &of_file].concat();
         let is_rate_typed = !typed.omits(Flag::Rate) || !typed.phases.is_empty();
         let (mut pins, usual) = (typed.clone(), &system.defaults.load);
         if let Some(rate) = usual.rate.filter(|_| !is_rate_typed) {
@@ -93,6 +95,7 @@ impl Space {
         }
         // `--time-limit` applies only to the search's runs: a short probe run could not fit the standard faults.
         let mut probe = pins.clone();
+        probe.except.clear();
         (probe.time_limit, probe.open_ended) = (RunSpec::default().time_limit, true);
 
         let (mut usable, mut refusal) = (Vec::new(), None);
@@ -106,14 +109,20 @@ impl Space {
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
-        let Some((probe, config)) = usable.first().cloned() else {
+        let Some((probe, mut config)) = usable.first().cloned() else {
             return Err(refusal.expect("some size was tried"));
         };
-        let excluded = excluded_faults(&except, &config)?;
+        config.system.scope.except = of_file;
         let chosen = !typed.omits(Flag::Nemesis);
-        let sets = (usable.iter())
-            .map(|(_, config)| FaultSet::of(config, chosen, !args.no_triggers, excluded.clone()));
-        let mut sizes: Vec<FaultSet> = sets.collect::<Result<_>>()?;
+        let mut scoped = probe.clone();
+        scoped.except.clone_from(&typed.except);
+        run_of(&config.system, &scoped, config.workload.name())?;
+        let mut sizes = Vec::new();
+        for (_, run) in &usable {
+            let dependencies = run.cluster_spec()?.dependencies(&system, MAX_NODES);
+            let excluded = exclusions(&except, &system, run.nodes, &dependencies)?;
+            sizes.push(FaultSet::of(run, chosen, !args.no_triggers, excluded)?);
+        }
         let mut refused = Vec::new();
         for (set, (probe, config)) in sizes.iter_mut().zip(&usable) {
             set.standard = standard_faults(set, probe, config);
@@ -124,7 +133,7 @@ impl Space {
             .own_faults
             .iter()
             .filter(|(name, faults)| faults.is_empty() && !except.contains(name));
-        let why = "this cluster or [scope] does not allow it in a hunt; `run --nemesis NAME` tries it";
+        let why = "[scope] excludes it, or this cluster gets it only if --nemesis names it";
         refused.extend(
             unused
                 .filter(|_| !chosen)
@@ -185,6 +194,7 @@ impl Space {
             has_client_program: system.client.is_some(),
             has_crash_states: false,
             pins,
+            chosen_faults: chosen.then(|| typed.nemesis.clone()),
             is_rate_typed,
             budget: args.budget(),
             config,
@@ -266,34 +276,6 @@ fn standard_faults(set: &FaultSet, spec: &RunSpec, config: &Settings) -> Vec<Str
         names.retain(is_allowed_alone);
     }
     names
-}
-
-/// The faults that the names stand for; names of workloads stand for none.
-fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>> {
-    let (system, deployment) = (&config.system, &config.system.deployment);
-    let dependencies = config.cluster_spec()?.dependencies(system, MAX_NODES);
-    let mut excluded = Vec::new();
-    for name in names.iter().filter(|name| !is_workload(name, system)) {
-        let found = deployment
-            .faults_named(name, MAX_NODES)
-            .or_else(|| specs_named(name));
-        let Some(faults) = found.or_else(|| of_a_dependency(name, &dependencies)) else {
-            let known = FAULT_NAMES
-                .into_iter()
-                .chain(AnyWorkload::all_of(system).map(|it| -> &str { it.name() }));
-            let meant = nearest(name, known.chain(deployment.faults.keys().map(String::as_str)));
-            bail!(
-                "cannot exclude `{name}`: it is neither a fault nor a workload{}; see `workloads list`",
-                meant.map_or_else(String::new, |meant| format!(" (did you mean `{meant}`?)"))
-            );
-        };
-        excluded.extend(faults);
-    }
-    Ok(excluded)
-}
-
-fn is_workload(name: &str, system: &System) -> bool {
-    AnyWorkload::all_of(system).any(|workload| workload.name() == name)
 }
 
 /// The values of `--nodes` to try; `None` leaves the flag unchanged.

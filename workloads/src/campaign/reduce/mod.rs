@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::experiment::{Baseline, CANDIDATE, LiveRunner, Order, Recipe, Subject, edition, fingerprint};
 use super::{Attempts, Executor, Jobs, Journal, Results, STOPPED, forget};
-use crate::config::{Settings, command_on, duration, is_in_scope, latest};
+use crate::config::{Settings, command_on, duration, latest};
 use crate::exercise::Script;
 use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::{runs_below, write_whole};
@@ -262,7 +262,7 @@ fn experiment(
     // The branches at the end of the onset have failed without the later faults.
     let last_start = onset.map_or(Duration::MAX, |onset| Duration::from_nanos(onset.to_ns));
     let original = subject.recipe().keeping(|_, step| step.at.0 <= last_start);
-    let system = &live.config.system;
+    let exclusions = &live.config.exclusions;
     let mut ledger = Ledger::new(original.clone());
     ledger.runs = Trials(journal.entries()).outcomes();
     let given = live
@@ -276,7 +276,7 @@ fn experiment(
         .filter(|limit| *limit < given);
     let was_slow = Trials(journal.entries()).is_only_slow();
     // A fault that the system does not promise to survive would cause a failure of its own.
-    let is_fair = |recipe: &Recipe| recipe.faults().iter().all(|fault| is_in_scope(system, fault));
+    let is_fair = |recipe: &Recipe| recipe.faults().iter().all(|fault| exclusions.permit(fault));
     let mut run = |recipe: &Recipe, forecast: &Forecast| {
         if is_fair(&original) && !is_fair(recipe) {
             return Ok(Some(Recurrence::Broken("outside [scope]".to_owned())));

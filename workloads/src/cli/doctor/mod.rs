@@ -25,8 +25,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use checker::history::Value;
 use clap::Args;
-use nemesis::FaultKind;
 use nemesis::fault::target::Target;
+use nemesis::{FaultKind, NemesisError};
 use tokio::task::block_in_place;
 
 use error_replies::unsafe_rules;
@@ -281,17 +281,30 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
         row("?", what, "not tried on a running cluster");
         return Ok(findings);
     }
+    let exclusions =
+        crate::config::exclusions(&system.scope.except, system, members.len(), &cluster.dependencies)?;
+    cluster.nemesis.lock().exclude(exclusions);
     let target = || Target::Named(vec![node.id.clone()]);
-    let inject = |fault: FaultKind| block_in_place(|| cluster.nemesis.lock().inject(&fault.into(), None));
-    let pause = inject(FaultKind::Pause { target: target() })?;
-    let (paused, refused) = when_stopped(system, &client, node.client, true).await;
-    block_in_place(|| cluster.nemesis.lock().undo(pause.id))?;
-    findings.extend(paused);
-    if let Some(error) = refused {
-        findings.extend(program::failed_while_paused(system, &client, node.client, &error).await);
+    let inject = |fault: FaultKind, what: &str| match block_in_place(|| {
+        cluster.nemesis.lock().inject(&fault.into(), None)
+    }) {
+        Err(excluded @ NemesisError::Excluded(_)) => {
+            row("?", what, &format!("not tried: {excluded}"));
+            Ok(None)
+        }
+        injected => injected.map(Some),
+    };
+    if let Some(pause) = inject(FaultKind::Pause { target: target() }, "requests to a paused node")? {
+        let (paused, refused) = when_stopped(system, &client, node.client, true).await;
+        block_in_place(|| cluster.nemesis.lock().undo(pause.id))?;
+        findings.extend(paused);
+        if let Some(error) = refused {
+            findings.extend(program::failed_while_paused(system, &client, node.client, &error).await);
+        }
     }
-    inject(FaultKind::Kill { target: target() })?;
-    findings.extend(when_stopped(system, &client, node.client, false).await.0);
+    if inject(FaultKind::Kill { target: target() }, "requests to a dead node")?.is_some() {
+        findings.extend(when_stopped(system, &client, node.client, false).await.0);
+    }
     Ok(findings)
 }
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
+use nemesis::backend::lab::MAX_NODES;
 use nemesis::fault::script::{Script, Step};
 use nemesis::{FaultKind, FaultSpec, Target};
 
-use crate::config::{ClusterName, Flag, RunSpec, Settings, is_in_scope, promises_recovery, workload};
+use crate::config::{ClusterName, Flag, RunSpec, Settings, promises_recovery, workload};
 use crate::crash::args::CrashArgs;
 use crate::crash::saved::Saved;
 use crate::crash::system::{lacks_key_values, operator_actions};
@@ -42,7 +43,7 @@ fn obstacle(system: &System) -> Option<&'static str> {
         Some("the nodes keep no files in {data}")
     } else if system.defaults.durability != Durability::Acknowledged {
         Some("`durability` is not \"acknowledged\"")
-    } else if !is_in_scope(system, &outage) || !promises_recovery(system, &outage) {
+    } else if !promises_recovery(system, MAX_NODES, &outage) {
         Some("[scope] does not promise recovery from `kill-all`")
     } else {
         None
@@ -186,7 +187,7 @@ impl Setup {
             script.steps.insert(0, Step::from(action));
         }
         let mut faults = script.faults().into_iter().flatten().map(FaultSpec::from);
-        match faults.find(|it| !is_in_scope(system, it) || !promises_recovery(system, it)) {
+        match faults.find(|it| !self.config.exclusions.permit(it) || !self.config.promises_recovery(it)) {
             Some(fault) => (self.skipped).push(format!(
                 "not tested, because [scope] rules out `{fault}`: the situation `{}`",
                 script.name

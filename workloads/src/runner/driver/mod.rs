@@ -41,8 +41,8 @@ use super::steering::Steering;
 use crate::analysis::rule::Backlog;
 use crate::analysis::{Isolation, Measurements, Note};
 use crate::cluster::Cluster;
+use crate::config::Settings;
 use crate::config::schedule::Turn;
-use crate::config::{Settings, promises_recovery};
 use crate::judge::may_be_known;
 use crate::record::recorder::Recorder;
 
@@ -149,7 +149,7 @@ impl<'a> Driver<'a> {
 
     /// Whether the system file promises recovery from every fault so far.
     pub(super) fn is_recovery_promised(&self) -> bool {
-        (self.executed.iter()).all(|step| promises_recovery(&self.run.config.system, &step.fault))
+        (self.executed.iter()).all(|step| self.run.config.promises_recovery(&step.fault))
     }
 
     /// Records the open faults, and returns the plan as executed. Unless the load was `cut_short`,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nemesis::{FaultKind, FaultSpec, Target};
 
-use crate::config::{Settings, promises_recovery};
+use crate::config::Settings;
 use crate::exercise::as_kill;
 use crate::finding::KnownBug;
 use crate::system::ExerciseTable;
@@ -25,6 +25,8 @@ pub(super) struct Options {
     pub(super) faults: Vec<FaultSpec>,
     /// The fault that is injected after each operator action, to restart the nodes.
     pub(super) restart: Option<FaultSpec>,
+    /// The graceful stop of all nodes, unless it is excluded.
+    pub(super) stop: Option<FaultSpec>,
     /// The faults from which the system promises no recovery.
     pub(super) unpromised: Vec<FaultSpec>,
     /// The number of upgrades that it takes to reach the newest version of the system.
@@ -55,15 +57,18 @@ impl Options {
         let restart = faults
             .iter()
             .find(|it| ["kill", "stop"].contains(&it.kind.name()));
-        let restart = restart.cloned().or(system.uses_disk().then(stop_all));
+        let stop = FaultSpec::from(FaultKind::Stop { target: Target::All });
+        let stop = config.exclusions.permit(&stop).then_some(stop);
+        let restart = restart.cloned().or(stop.clone().filter(|_| system.uses_disk()));
         let all = faults.iter().chain(&restart);
         let usual_settle = if system.is_embedded() { SETTLE.1 } else { SETTLE.0 };
         Self {
             nodes,
             sequences: table.sequences.map_or(SEQUENCES, |it| it.get().into()),
-            unpromised: all.filter(|it| !promises_recovery(system, it)).cloned().collect(),
+            unpromised: all.filter(|it| !config.promises_recovery(it)).cloned().collect(),
             faults,
             restart,
+            stop,
             upgrades: system.node.upgrades.len(),
             known,
             is_script: config.script.is_some(),
@@ -76,10 +81,6 @@ impl Options {
             recovery_limit: config.least_recovery_limit(),
         }
     }
-}
-
-pub(super) fn stop_all() -> FaultSpec {
-    FaultKind::Stop { target: Target::All }.into()
 }
 
 pub(super) fn is_upgrade(fault: &FaultSpec) -> bool {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::options::{is_upgrade, stop_all};
+use super::options::is_upgrade;
 use super::round::{Exerciser, control};
 use super::testbed::Testbed;
 use crate::exercise::{IDLE, LARGEST_DUMP, Request, Round, Script, Sequences};
@@ -90,9 +90,11 @@ impl<T: Testbed> Exerciser<T> {
         }
         if let Some(fault) = faults.get(turn) {
             let is_newest = is_upgrade(fault) && pass >= self.options.upgrades;
-            round
-                .faults
-                .push(if is_newest { stop_all() } else { fault.clone() });
+            round.faults.extend(if is_newest {
+                self.options.stop.clone()
+            } else {
+                Some(fault.clone())
+            });
             round
                 .faults
                 .extend(fault.kind.action().and(self.options.restart.clone()));

@@ -264,7 +264,7 @@ impl<'a> Search<'a> {
                 && (row.check_gap, row.quiet_period) == (lead.row().check_gap, lead.row().quiet_period)
                 && (is_any_load && row.style.is_light() || row.style == setting.style)
         };
-        let mut chain = Chain::new(&self.space.config.system, first);
+        let mut chain = Chain::new(&self.space.config.system, setting.faults.nodes, first);
         let others = queue.iter().filter(|it| !it.is_workload).filter(suits);
         for scenario in others.filter_map(|it| it.scenario).filter(can_follow) {
             if chain.length() < worthwhile
