@@ -16,6 +16,13 @@ use crate::system::System;
 const SUGGESTED: usize = 8;
 /// The crates and namespaces of the standard libraries of Rust and C++.
 const STANDARD: [&str; 4] = ["std", "core", "alloc", "__gnu_cxx"];
+/// The first folders of the packages of Go's standard library, and the prefixes of its compiler's own functions.
+const GO_STANDARD: &str = "archive bufio bytes cmp compress container context crypto database debug embed encoding \
+    errors expvar flag fmt go hash html image index internal io iter log maps math mime net os path plugin reflect \
+    regexp runtime simd slices sort strconv strings structs sync syscall testing text time type unicode unique unsafe \
+    uuid vendor weak";
+/// What C compilers append to the name of a function that they have split or copied.
+const C_SUFFIXES: [&str; 6] = ["part", "isra", "constprop", "cold", "lto_priv", "llvm"];
 
 /// The pattern with which the doctor traces the nodes.
 pub(super) fn pattern(system: &System) -> &str {
@@ -51,9 +58,15 @@ pub(super) fn report(system: &System, cluster: &Cluster, ran: &BTreeSet<String>)
         }
         (Some(_), Err(why)) => row("?", WHAT, why),
         (None, Ok(all)) if !ran.is_empty() => {
-            let advice = "to let a hunt hold threads, add one of these lines to [node]";
+            let suggestions = suggestions(&all, ran);
+            let advice = match suggestions.is_empty() {
+                true => {
+                    "to let a hunt hold threads, set `functions` in [node] to a part of your functions' names"
+                }
+                false => "to let a hunt hold threads, add one of these lines to [node]",
+            };
             row("?", WHAT, advice);
-            for (pattern, ran, all) in suggestions(&all, ran) {
+            for (pattern, ran, all) in suggestions {
                 let line = format!("functions = {pattern:?}");
                 nemesis::say!("      {line:<60} # points: {all}, of which {ran} ran");
             }
@@ -91,8 +104,8 @@ fn package(function: &Function) -> Option<String> {
     let last = name.rfind('/').map_or(0, |slash| slash + 1);
     if let Some(dot) = name[last..].find('.').filter(|_| !is_c(function)) {
         let package = &name[..last + dot];
-        // Apart from `main`, a Go package whose path does not start with a domain belongs to the standard library.
-        let is_own = package == "main" || package.split('/').next()?.contains('.');
+        let root = package.split(['/', ':']).next()?;
+        let is_own = !GO_STANDARD.split(' ').any(|standard| standard == root);
         return is_own.then(|| format!("{package}."));
     }
     let folder = function.file.as_deref().and_then(|file| Path::new(file).parent());
@@ -108,7 +121,14 @@ fn package(function: &Function) -> Option<String> {
 /// Whether the function's source is a C file. C compilers generate names with dots, such as `append.part.0`, which must
 /// not be mistaken for Go names.
 fn is_c(function: &Function) -> bool {
-    function.file.as_deref().is_some_and(|file| file.ends_with(".c"))
+    match &function.file {
+        Some(file) => file.ends_with(".c"),
+        None => function
+            .name
+            .split('.')
+            .nth(1)
+            .is_some_and(|it| C_SUFFIXES.contains(&it)),
+    }
 }
 
 #[cfg(test)]
@@ -128,6 +148,11 @@ mod tests {
                 None,
                 Some("example.org/log."),
             ),
+            ("raft-kv/kv.(*Store).get", None, Some("raft-kv/kv.")),
+            ("store.Open", None, Some("store.")),
+            ("vendor/golang.org/x/net/idna.ToASCII", None, None),
+            ("type:.eq.main.entry", None, None),
+            ("raft_append.part.0", None, Some("raft_")),
             ("main.serve", None, Some("main.")),
             ("net/http.(*conn).serve", None, None),
             ("<store::Log as core::ops::Drop>::drop", None, Some("store::")),

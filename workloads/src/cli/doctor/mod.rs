@@ -9,6 +9,7 @@ mod next_step;
 mod node_count;
 mod program;
 mod replication;
+mod reply;
 mod roles;
 mod rule;
 mod shards;

@@ -2,6 +2,7 @@
 
 use checker::history::Value;
 
+use super::reply::Reply;
 use crate::generator::{Invocation, Repeat};
 use crate::system::{ErrorCode, Operation, Outcome, System, reply_status};
 use crate::workload::transactions::{Step, results, transaction};
@@ -247,6 +248,45 @@ impl Trial {
         })
     }
 
+    /// What to do about a response that the rules leave open. A rule that claims too much makes a correct store fail,
+    /// so a definite outcome is advised only for a response that looks like the expected one, and with its condition.
+    fn advice_on(&self, error: &str) -> &'static str {
+        match (Reply::of(error), &self.expected) {
+            (Reply::None, _) => {
+                "no rule applies without a response. Check the node's log, or raise --timeout"
+            }
+            (Reply::Redirect, _) => {
+                "if the node redirects without applying the request, add a rule with outcome \"elsewhere\" that matches it"
+            }
+            (Reply::Missing | Reply::Success, Expected::Read(Value::Nil)) => {
+                "if only a missing key gets this response, add a rule with outcome \"ok\" and `missing = true` that \
+                 requires its status and body"
+            }
+            (Reply::Success, Expected::Read(_) | Expected::Once(_) | Expected::Results) => {
+                "if it holds the result, add a rule with outcome \"ok\" whose `value` points at that"
+            }
+            (
+                Reply::Success | Reply::Conflict | Reply::Missing,
+                Expected::Missed { .. } | Expected::Refused,
+            ) => {
+                "if only a failed comparison gets this response, add a rule with outcome \"mismatch\" that requires \
+                 its status and body"
+            }
+            (Reply::Success, _) | (Reply::Missing, Expected::Certain) => {
+                "if the system sends this only after it has carried out the request, add a rule with outcome \"ok\" \
+                 that requires its status and body"
+            }
+            (_, Expected::Hit) => {
+                "define how to create a key in [operation.create]. If the system cannot, and so never applies this \
+                 request, classify its response as \"fail\" there"
+            }
+            _ => {
+                "this is an error, and no rule may treat it as a result. Check the request and the node's log. \
+                 Classify it as \"fail\" only if the system never applies a request that it answers so"
+            }
+        }
+    }
+
     /// What is wrong with `outcome`, and the change to the rules that would fix it.
     fn problem(&self, outcome: &Outcome) -> Option<(String, Option<&'static str>)> {
         let plain = |seen| Some((seen, None));
@@ -264,37 +304,14 @@ impl Trial {
         };
         let status = reply_status(error_text).map(|(status, _)| status);
         if let (Some(ErrorCode::Unmatched), answer) = ErrorCode::split(error_text) {
-            let fix_hint = match &self.expected {
-                // A redirect needs the same rule, whatever was expected.
-                _ if matches!(status, Some(300..310 | 421)) => {
-                    "this is a redirect: add a rule with outcome \"elsewhere\" that matches it"
-                }
-                Expected::Read(Value::Nil) => {
-                    "add a rule with outcome \"ok\" and `missing = true` that matches it"
-                }
-                Expected::Read(_) | Expected::Once(_) => {
-                    "add a rule with outcome \"ok\" whose `value` points at the value"
-                }
-                Expected::Missed { .. } => {
-                    "add a rule with outcome \"mismatch\" (or \"fail\", if the response does not show that the \
-                     value differed)"
-                }
-                Expected::Refused => "add a rule with outcome \"mismatch\" that matches it",
-                Expected::Hit => {
-                    "add a matching rule to [operation.create], with outcome \"fail\" if the system cannot do \
-                     this"
-                }
-                Expected::Results => "add a rule with outcome \"ok\" whose `value` points at the result",
-                Expected::Certain => "add a rule that matches it, with outcome \"ok\" or \"fail\"",
-                Expected::Done | Expected::Anything => "add a rule that matches it",
-            };
+            let fix_hint = self.advice_on(error_text);
             return plain(format!(
                 "no rule for {what}: the system returned {answer}; {fix_hint}"
             ));
         }
         match (&self.expected, outcome) {
             (Expected::Anything, _) => None,
-            (Expected::Certain, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule for it with outcome \"ok\" or \"fail\""),
+            (Expected::Certain, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), self.advice_on(error)),
             (Expected::Certain, _) => None,
             (Expected::Once(once), Outcome::Ok { value, .. }) => (value.as_ref() != Some(once)).then(|| {
                 (format!(
@@ -308,7 +325,7 @@ impl Trial {
                  matched. Check its `value` pointer, and `encode` in [values]"))
             }
             (Expected::Read(wanted), Outcome::Ok { value, .. }) if value.as_ref() == Some(wanted) => None,
-            (Expected::Read(Value::Nil), Outcome::Ok { .. }) => advised(format!("{what} read {read}, but the key does not exist"), "put a rule with `missing = true` before the one that matched"),
+            (Expected::Read(Value::Nil), Outcome::Ok { .. }) => advised(format!("{what} read {read}, but the key does not exist"), "if the response says that the key is missing, put a rule with `missing = true` before the one that matched. If it has a value, the rules are right, and the store has kept the key"),
             (Expected::Read(wanted), Outcome::Ok { value, .. }) if *value == Some(Value::Nil) => {
                 advised(format!("{what} found no key, but {wanted} was written"), "either the store has not applied the write, or a rule with `missing = true` matches too much")
             }
@@ -318,7 +335,7 @@ impl Trial {
             }
             (Expected::Hit, Outcome::Mismatch { .. }) => advised(format!("{what} was classified as mismatch"), "define how to create a key in [operation.create], or use outcome \"fail\" there if the system \
                  cannot"),
-            (Expected::Hit, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule for it to [operation.create]"),
+            (Expected::Hit, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), self.advice_on(error)),
             // Every transaction that is tried ends with a read of what it wrote.
             (Expected::Results, Outcome::Ok { value, .. })
                 if self.invocation.f == "txn" && !ends_with_one(value.as_ref()) =>
@@ -334,7 +351,7 @@ impl Trial {
             (Expected::Results, Outcome::Ok { .. }) => advised(format!("{what} returned no results, but there should be some"), "check the rule's `value`, or `stream`"),
             (Expected::Refused, Outcome::Mismatch { .. } | Outcome::Fail { .. }) => None,
             (Expected::Refused, Outcome::Ok { .. }) => advised(format!("{what} was classified as ok"), "make the ok rule match only when the comparison succeeded"),
-            (Expected::Refused, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule with outcome \"mismatch\" for it"),
+            (Expected::Refused, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), self.advice_on(error)),
             (
                 Expected::Missed { holds },
                 Outcome::Mismatch {
@@ -344,13 +361,94 @@ impl Trial {
             (Expected::Missed { .. }, Outcome::Mismatch { .. } | Outcome::Fail { .. }) => None,
             (Expected::Missed { .. }, Outcome::Ok { .. }) => advised(format!("{what} was classified as ok"), "check that the request sends {old}, and that the ok rule matches only when the comparison \
                  succeeded"),
-            (Expected::Missed { .. }, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule with outcome \"mismatch\" (or \"fail\") for it"),
+            (Expected::Missed { .. }, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), self.advice_on(error)),
             (Expected::Done | Expected::Results, Outcome::Mismatch { .. }) => advised(format!("{what} was classified as mismatch, but the expected value was there"), "check the request and the mismatch rule"),
             (
                 Expected::Done | Expected::Results | Expected::Read(_) | Expected::Once(_),
                 Outcome::Fail { error } | Outcome::Info { error },
             ) => plain(format!("{what} did not succeed: {error}")),
             (Expected::Read(_) | Expected::Once(_), Outcome::Mismatch { .. }) => plain(format!("{what} was classified as mismatch, which a read cannot be")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The complaints about `reply`, when no rule matches it and when an `info` rule does.
+    fn complaints(expected: &Expected, reply: &str) -> [String; 2] {
+        let trial = Trial::new("it", Invocation::new("get", "k", Value::Nil), expected.clone());
+        [ErrorCode::Unmatched.with(reply), reply.to_owned()]
+            .map(|error| trial.complaint(&Outcome::Info { error }).unwrap_or_default())
+    }
+
+    #[test]
+    fn error_is_never_advised_as_a_result() {
+        let one = Value::Int(1);
+        for expected in [
+            Expected::Read(Value::Nil),
+            Expected::Read(one.clone()),
+            Expected::Once(one.clone()),
+            Expected::Done,
+            Expected::Missed { holds: one },
+            Expected::Refused,
+            Expected::Hit,
+            Expected::Results,
+            Expected::Certain,
+            Expected::Anything,
+        ] {
+            for reply in [
+                r#"409 {"error": "not leader"}"#,
+                r#"200 {"error": "disk on fire"}"#,
+                "200 NOT_LEADER",
+                "404 leader not found",
+                "401 who are you",
+                "400 bad JSON",
+                "500 LOADING the dataset",
+                "500 ",
+                "503 not found",
+                "504 ",
+                "429 ",
+                "202 queued",
+                "timeout",
+            ] {
+                for advice in complaints(&expected, reply) {
+                    assert!(
+                        !advice.contains("\"ok\"") && !advice.contains("\"mismatch\""),
+                        "{expected:?}: {advice}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn expected_response_gets_its_rule() {
+        for (expected, reply, rule) in [
+            (Expected::Read(Value::Nil), "404 ", "`missing = true`"),
+            (
+                Expected::Read(Value::Nil),
+                r#"500 {"grpc-status":"NOT_FOUND"}"#,
+                "`missing = true`",
+            ),
+            (
+                Expected::Read(Value::Int(1)),
+                r#"200 {"error":null,"leader":"n1","v":1}"#,
+                "`value`",
+            ),
+            (
+                Expected::Read(Value::Int(1)),
+                "404 no such key",
+                "this is an error",
+            ),
+            (Expected::Refused, r#"409 {"error":"conflict"}"#, "\"mismatch\""),
+            (Expected::Refused, "500 BadVersion", "\"mismatch\""),
+            (Expected::Done, "204 ", "\"ok\""),
+            (Expected::Done, "307 not leader", "\"elsewhere\""),
+        ] {
+            let [advice, _] = complaints(&expected, reply);
+            assert!(advice.contains(rule), "{advice}");
         }
     }
 }
