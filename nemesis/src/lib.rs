@@ -48,6 +48,7 @@ pub use fault::record::{Applied, FaultId, Healed, Record, Status, Undone};
 pub use fault::target::Target;
 pub use fault::{Ability, FaultKind, FaultSpec};
 pub use injector::action::PendingAction;
+pub use injector::exits::ShutdownLog;
 pub use injector::holds::ArmedHold;
 pub use injector::membership::Rejoin;
 pub use injector::supervisor::RestartPolicy;

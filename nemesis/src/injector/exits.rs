@@ -1,5 +1,7 @@
 //! Detects nodes that exit by themselves, and decides whether a fault explains it.
 
+use nix::libc::{SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGTERM};
+
 use super::{DiskState, KILLED, LAST_WORDS, Nemesis};
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::Probe;
@@ -7,6 +9,33 @@ use crate::fault::record::Record;
 
 /// Whether a node that has just exited with this status logged a panic.
 pub(super) type PanicDetector = Box<dyn Fn(&NodeId, Option<EndStatus>) -> bool + Send>;
+
+/// The worst that a node logged between a request to stop and its exit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShutdownLog {
+    /// No failure, or only that it was told to stop.
+    Quiet,
+    /// An error that could explain an exit.
+    Failure,
+    /// A panic that a process can survive, such as that of one thread.
+    Panic,
+    /// A message with which a runtime ends the process.
+    Abort,
+}
+
+/// Is called before a node is asked to stop. Its result is called after the exit, and reads what the node has logged.
+pub(super) type ShutdownWatcher = Box<dyn Fn(&NodeId) -> Box<dyn FnOnce() -> ShutdownLog> + Send>;
+
+/// Whether a process may have this status just because its group was told to stop, or was killed for taking too long.
+fn is_obedient(status: Option<EndStatus>) -> bool {
+    let is_stop = |signal| matches!(signal, SIGHUP | SIGINT | SIGKILL | SIGPIPE | SIGTERM);
+    match status {
+        Some(EndStatus::Exited(code)) => code == 0 || is_stop(code - 128),
+        Some(EndStatus::Signaled(signal)) => is_stop(signal),
+        Some(EndStatus::Breakpoint) => false,
+        None => true,
+    }
+}
 
 /// Whether the status is that of a panic, an abort or a fatal signal. Some exit codes are ambiguous: a Go panic, for
 /// example, exits with 2.
@@ -21,6 +50,43 @@ impl Nemesis {
     /// Lets `nemesis` recognize the panics that an exit status does not show.
     pub fn detect_panics(&mut self, detector: impl Fn(&NodeId, Option<EndStatus>) -> bool + Send + 'static) {
         self.has_panicked = Box::new(detector);
+    }
+
+    /// Lets `nemesis` recognize the failures of a graceful stop that an exit status does not show.
+    pub fn watch_shutdowns(
+        &mut self,
+        watcher: impl Fn(&NodeId) -> Box<dyn FnOnce() -> ShutdownLog> + Send + 'static,
+    ) {
+        self.watch_shutdown = Box::new(watcher);
+    }
+
+    /// Reports a graceful stop in which the node crashed, or may have.
+    pub(super) fn notice_shutdown(&mut self, node: &NodeId, state: NodeState, log: ShutdownLog) {
+        let NodeState::Dead { asked, status } = state else {
+            return;
+        };
+        let has_obeyed = is_obedient(status);
+        let has_panicked = matches!(log, ShutdownLog::Panic | ShutdownLog::Abort)
+            || is_abnormal(status)
+            || status == Some(EndStatus::Breakpoint);
+        // Some stores end every shutdown with an error, and a wrapper script may hide the status of an abort.
+        let is_suspect = log
+            == if has_obeyed {
+                ShutdownLog::Abort
+            } else {
+                ShutdownLog::Failure
+            };
+        let has_excuse = self.reason_to_end(node, status).is_some();
+        if !asked || has_panicked && !has_obeyed || is_suspect && has_excuse {
+            self.notice_death(node, NodeState::Dead { asked: false, status });
+        } else if is_suspect {
+            self.notify(&Record::Ended {
+                node: node.clone(),
+                status,
+                reason: "it was asked to stop".to_owned(),
+                certain: false,
+            });
+        }
     }
 
     /// Reports nodes that exited on their own. An exit that a disk fault explains is not a crash, and the next

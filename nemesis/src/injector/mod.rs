@@ -6,7 +6,7 @@ mod clients;
 mod dependencies;
 mod election;
 mod enforce;
-mod exits;
+pub(crate) mod exits;
 pub(crate) mod holds;
 mod inherited;
 mod instances;
@@ -141,6 +141,7 @@ pub struct Nemesis {
     loss_observers: Vec<losses::LossObserver>,
     actions: BTreeMap<String, action::Action>,
     has_panicked: exits::PanicDetector,
+    watch_shutdown: exits::ShutdownWatcher,
     /// The proxies through which clients reach the nodes.
     proxies: BTreeMap<NodeId, Proxy>,
     /// The switch's filter for replies between nodes, if the cluster has one.
@@ -283,6 +284,7 @@ impl Nemesis {
             loss_observers: Vec::new(),
             actions: BTreeMap::new(),
             has_panicked: Box::new(|_, _| false),
+            watch_shutdown: Box::new(|_| Box::new(|| exits::ShutdownLog::Quiet)),
             proxies: BTreeMap::new(),
             replies: None,
             pause_clients: None,

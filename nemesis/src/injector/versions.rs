@@ -77,10 +77,16 @@ impl Nemesis {
 
     /// Stops a node gracefully, and selects the version with which it starts again.
     pub(super) fn stop_node(&mut self, fault: &FaultKind, node: &NodeId) -> Result<Probe, NemesisError> {
+        let was_alive = self.backend.state(node)?.is_alive();
+        let examine = (self.watch_shutdown)(node);
         // Mark the node as killed first, so that it is started again even if a later step fails.
         self.held.insert(node.clone(), KILLED);
         let version = self.next_version(fault, node);
         let mut seen = self.backend.terminate(node, version)?;
+        if was_alive {
+            let state = self.backend.state(node)?;
+            self.notice_shutdown(node, state, examine());
+        }
         seen.extend(version.map(|version| format!(", and starts as version {}", version + 1)));
         Ok(Probe::trial(node, seen, true))
     }

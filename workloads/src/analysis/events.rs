@@ -11,6 +11,8 @@ use crate::record::recorder::Recorder;
 
 /// The field of a kill's event that has the last file calls of each node that it killed.
 pub(crate) const LAST_CALLS: &str = "last_calls";
+/// The field of a crash's event that is true if the real disk of the results was full.
+pub(crate) const DISK_FULL: &str = "disk_full";
 
 /// A nemesis event, parsed.
 #[expect(clippy::large_enum_variant, reason = "entries are read one at a time")]

@@ -4,6 +4,7 @@ use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
 
 use super::backtrace::NativeCrash;
+use super::runtime::is_runtime_abort;
 use super::words::PANICKED;
 
 /// Introduces an error in the quote of a crash, if the process may have survived that error.
@@ -47,8 +48,9 @@ impl Death {
         let has = |line: &str, words: &[&str]| words.iter().any(|word| line.to_lowercase().contains(word));
         let is_reason =
             |line: &str| !line.starts_with([' ', '\t']) && (has(line, &FAILURES) || !has(line, &ROUTINE));
-        let fatal = match (error, last) {
-            (Some(error), _) if has(error, &DEADLY) => Some(error),
+        let deadly = error.filter(|it| has(it, &DEADLY) || is_runtime_abort(it));
+        let fatal = match (deadly, last) {
+            (Some(error), _) => Some(error),
             // After a signal, the last lines are whatever the process happened to log.
             _ if was_signalled => None,
             (_, Some(last)) if is_reason(last) => Some(last),
@@ -59,7 +61,6 @@ impl Death {
             frame: fatal.and_then(|line| top_frame(trace_of(log, line))),
             fatal: fatal.map(str::to_owned),
         };
-        let deadly = error.filter(|it| has(it, &DEADLY));
         match NativeCrash::of(log, deadly).filter(|_| !deadly.is_some_and(|it| it.contains(PANICKED))) {
             Some(crash) => Self {
                 fatal: crash.line.map(str::to_owned),
@@ -123,6 +124,8 @@ fn top_frame(trace: &str) -> Option<String> {
         )
     };
     let (python, frame, plumbing) = (regex(r#"^  File ".*, in (\S+)"#), regex(FRAME), regex(PLUMBING));
+    // Python's `faulthandler` prints the innermost frame first.
+    let fault_handler = regex(r#"^  File ".*", line \d+ in (\S+)"#);
     // If a deferred function of Go panics again, the frames of the first panic follow the last call of `panic`.
     let stack = trace
         .split("\n\ngoroutine ")
@@ -137,6 +140,7 @@ fn top_frame(trace: &str) -> Option<String> {
         &regex(r"panicked at (?:'.*', )?\S*?((?:\w+/)?\w+\.rs):"),
         lines().next()?,
     )
+    .or_else(|| own.clone().find_map(|line| name(&fault_handler, line)))
     .or_else(|| own.filter_map(|line| name(&python, line)).last())
     .or_else(|| {
         lines()

@@ -32,7 +32,7 @@ pub(crate) use control::Control;
 pub(crate) use death::{Death, EARLIER_ERROR};
 pub(crate) use incident::IncidentKind;
 pub(crate) use known::{KnownBug, Trigger, unseen, unseen_in_run, validate};
-pub(crate) use runtime::with_reasons_joined;
+pub(crate) use runtime::{is_runtime_abort, with_reasons_joined};
 pub(crate) use signature::{ANY, Signature, fault_kind, includes, weaker};
 pub(crate) use words::{PANICKED, file_pattern};
 use words::{constant_words, named_file, tokens};

@@ -8,7 +8,7 @@ use regex_lite::{Captures, Regex};
 use super::words::constant_words;
 
 /// Each pattern, with its replacement, turns a report of several lines into one line with the reason.
-const REPORTS: [(&str, &str); 12] = [
+const REPORTS: [(&str, &str); 16] = [
     // The frames of a Python exception group, which are the same for all of its members.
     (
         r"(?s) *[+|] Exception Group Traceback.*?\| \w*ExceptionGroup: [^\n]*",
@@ -30,6 +30,8 @@ const REPORTS: [(&str, &str); 12] = [
     (r"(?m)^( +(assert .*)\n(?: +[\^~]+\n)?AssertionError)$", "$1: $2"),
     // An assertion of C or C++, whose condition follows a long function name.
     (r"(?m)^(.*:\d+: .*: (Assertion `.*' failed)\.)$", "$2: $1"),
+    // The same in libstdc++.
+    (r"(?m)^(\S+:\d+: .*: (Assertion '.*' failed)\.)$", "$2: $1"),
     // Redis.
     (r"(ASSERTION FAILED) ===\n.*==> ", "$1 "),
     // Ruby.
@@ -42,12 +44,23 @@ const REPORTS: [(&str, &str); 12] = [
         r"(terminate called) after throwing an instance of '(.*)'\n +what\(\): +",
         "$1: $2: ",
     ),
+    (r"(pure virtual method called)\nterminate called.*", "$1"),
+    // Rust's last panic, which only says that the one before it could not unwind.
+    (
+        r"(?s)\n+thread [^\n]* panicked at \S*core/src/panicking\.rs\S*\npanic in a (?:function that cannot unwind|destructor during cleanup).*",
+        "",
+    ),
     // Rust's chains of errors.
     (r"\n\nCaused by:\n(?: +\d+: .*\n)* +(?:\d+: )?(\S.*)", ": $1"),
     // The JVM.
     (
         r"(?s)# A fatal error has been detected[^\n]*\n#\n# +([^\n(]*).*?# Problematic frame:\n# \S+ +(?:\[[^\n\]]*\] *)?([^\n+]*)[^\n]*(?:\n#[^\n]*)*",
         "fatal error: ${1}in $2",
+    ),
+    // The JVM without a frame, as with `-XX:+CrashOnOutOfMemoryError`.
+    (
+        r"# A fatal error has been detected.*(?:\n#.*)*?\n# +(fatal error: .*)(?:\n#.*)*",
+        "$1",
     ),
     // Erlang.
     (
@@ -56,11 +69,35 @@ const REPORTS: [(&str, &str); 12] = [
     ),
 ];
 /// The lines with which runtimes and launchers end any failure.
-const CLOSING: &str = r"(?m)^(?:(?:Node\.js|Bun) v\d|\(Use `node --trace-|Crash dump is being written|exit status \d+$|npm (?:ERR!|error) |make(?:\[\d+\])?: \*\*\*|.*ELIFECYCLE|=+\d+=+ABORTING).*\n?";
+const CLOSING: &str = r"(?m)^(?:(?:Node\.js|Bun) v\d|\(Use `node --trace-|Crash dump is being written|exit status \d+$|npm (?:ERR!|error) |make(?:\[\d+\])?: \*\*\*|.*ELIFECYCLE|=+\d+=+ABORTING|SUMMARY: UndefinedBehaviorSanitizer: undefined-behavior|(?:.*: line \d+: +\d+ )?Aborted(?:$| +\(core dumped\)|  )).*\n?";
 /// An error whose reason is on the next line.
 const OPEN: &str = r"(?mi)^((?:\S.*\b(?:fatal|critical)\b.*|(?:fatal|error|panic)\b.*):) *\n[ \t]*(\S.*)";
 /// The words that a signature has if its crash gave no reason, or if it was made from a closing line.
 const NO_REASON: &str = r"(?i)^(?:(?:killed by )?(?:signal )?SIG[A-Z]+|exit (?:code|status)|(?:Node js|Bun)(?: Linux)?|Use node trace.*|Crash dump is being written.*|Kernel pid terminated(?: application_controller)?|terminate called(?: without an active exception| recursively| after throwing an instance of std \w+)?|A fatal error has been detected.*|If you would like to submit.*|The crash happened outside.*|See problematic frame.*|An error report file.*|npm .*|(?:(?:fatal|unrecoverable|unexpected|internal|error|failure|assertion|failed|exiting|aborting|shutting|down) ?)+|Aborted|Aborting|Killed|(?:Fatal Python error )?Segmentation fault|Bus error|Illegal instruction)(?: core dumped)?$";
+/// How the lines begin with which Rust, glibc and the C++ libraries abort a process, and that have no log level.
+const ABORTS: [&str; 16] = [
+    "fatal runtime error: ",
+    "memory allocation of ",
+    "free(): ",
+    "malloc(): ",
+    "realloc(): ",
+    "munmap_chunk(): ",
+    "malloc_consolidate(): ",
+    "double free or corruption",
+    "corrupted size vs",
+    "corrupted double-linked list",
+    "*** stack smashing detected",
+    "*** buffer overflow detected",
+    "Fatal glibc error: ",
+    "pure virtual method called",
+    "libc++abi: ",
+    "Fatal Python error: ",
+];
+
+/// Whether a runtime ends the process with this line.
+pub(crate) fn is_runtime_abort(line: &str) -> bool {
+    ABORTS.iter().any(|start| line.starts_with(start))
+}
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a valid pattern")

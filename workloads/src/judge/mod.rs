@@ -20,6 +20,7 @@ mod doubts;
 mod exercise;
 pub(crate) mod failure;
 pub(crate) mod findings;
+mod full_disk;
 mod incident;
 mod interruptible;
 mod recovery;
@@ -192,6 +193,8 @@ impl Checked<'_> {
             recovery::keep_stored_recovery(stored, &mut incidents, &mut doubt);
         }
         incidents.splice(..0, self_checks::failed_checks(dir, history, conduct, &incidents));
+        let out_of_space = full_disk::remove_failures(history, conduct, &mut incidents);
+        judgement.assessment.add_doubts(out_of_space);
         judgement.anomalies = incidents.iter().map(|it| it.finding.clone()).collect();
         judgement.incidents = incidents;
         judgement.assessment.add_doubts(doubt);

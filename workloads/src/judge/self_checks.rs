@@ -19,6 +19,25 @@ pub(crate) const FATAL_LOG: &str = "fatal_log";
 const AFTERMATH_NS: u64 = 2_000_000_000;
 /// The most lines of a report that are searched for its code.
 const REPORT_LINES: usize = 200;
+/// How the messages of UndefinedBehaviorSanitizer begin.
+const UNDEFINED: [&str; 16] = [
+    "(?:un)?signed integer overflow: ",
+    r"(?:negation|division) of \S+ .*cannot be represented",
+    r"shift exponent \S+ is ",
+    "left shift of ",
+    r"index \S+ out of bounds for type",
+    r"load of value \S+ which is not a valid value",
+    "(?:load of|store to|reference binding to|member access within|member call on|constructor call on|(?:up|down)cast of|cast to virtual base of|dynamic operation on) (?:null pointer|misaligned address|address 0x)",
+    "execution reached (?:an unreachable|the end of a value)",
+    "variable length array bound",
+    r"\S+ is outside the range of representable values",
+    "null pointer (?:passed as argument|returned from function)",
+    "applying (?:non-)?zero offset|pointer index expression|(?:addition|subtraction) of unsigned offset",
+    "implicit conversion from type",
+    "call to function .* through pointer to incorrect",
+    "passing zero to |assumption (?:of|is violated)",
+    "control flow integrity check",
+];
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a valid pattern")
@@ -31,13 +50,21 @@ static REPORT: LazyLock<Regex> = LazyLock::new(|| {
         r"()WARNING: (ThreadSanitizer: [a-z -]+).*\(pid=\d",
         // This leaves out deadly signals, which are crashes, and the sanitizers' notices about themselves.
         r"()==(?:ERROR|WARNING): (\w+Sanitizer: (?:(?:attempting )?[a-z]+(?:-[a-z]+)+|attempting free|detected memory leaks))",
-        r"^(?:\S*/)?([^/\s]+\.(?:[ch](?:c|h|pp|xx)?|inc|mm?)):\d+:\d+: (runtime error: .*)",
+        r"([^/\s]+\.(?:[chCH](?:c|h|pp|xx|\+\+)?|in[cl]|[it]pp|tcc|mm?))(?::\d+){1,2}: (runtime error: .*)",
+        r"/include/(?:\S*/)?([^/\s:]+):\d+:\d+: (runtime error: .*)",
+        // Interpreters word their errors alike, so any other location needs one of the sanitizer's own messages.
+        &format!(
+            r"([^/\s:(+]+)(?:\+0x\w+\))?(?::\d+)*: (runtime error: (?:{}).*)",
+            UNDEFINED.join("|")
+        ),
     ];
     regex(&forms.join("|"))
 });
 /// A frame of Go's race detector or of a sanitizer.
 static FRAME: LazyLock<Regex> = LazyLock::new(|| {
-    regex(r"^  (?:\S*/)?([\w-]+\.\S+)\(\)$|^\s+#\d+ (?:0x\w+ in )?(?:\w+ )??([\w:~<>]+)(?:[ (]|$)")
+    regex(
+        r"^  (?:\S*/)?([\w-]+\.\S+)\(\)$|^\s+#\d+ (?:0x\w+ in )?(?:(?:void|bool|char|int|long|unsigned|auto)[*&]* )*([\w:~<>]+)(?:[ (]|$)",
+    )
 });
 static PLUMBING: LazyLock<Regex> = LazyLock::new(|| {
     regex(
@@ -63,17 +90,7 @@ fn is_expected(conduct: &Conduct, at: Nanos, text: &str) -> bool {
     faults.any(|it| covers(it.from_ns, it.to_ns)) && is_about_io(text)
 }
 
-fn incident(
-    headline: String,
-    at: Nanos,
-    sentence: String,
-    signature: Signature,
-    message: String,
-) -> Incident {
-    let identity = Finding {
-        messages: vec![message],
-        ..Finding::new(signature)
-    };
+fn incident(headline: String, at: Nanos, sentence: String, identity: Finding) -> Incident {
     Incident {
         identity: Some(identity),
         ..Incident::new(
@@ -106,13 +123,9 @@ pub(super) fn failed_assertions<'a>(
         sentence.extend(assertion.location.map(|location| format!(" at {location}")));
         sentence.extend(assertion.details.map(|details| format!(", with {details}")));
         let headline = format!("An assertion failed on {node}");
-        Some(incident(
-            headline,
-            event.time,
-            sentence,
-            Signature::of_assertion(&message),
-            message,
-        ))
+        let mut finding = Finding::new(Signature::of_assertion(&message));
+        finding.messages.push(message);
+        Some(incident(headline, event.time, sentence, finding))
     })
 }
 
@@ -168,7 +181,7 @@ fn logged_failures(
         is_candidate && REPORT.is_match(line) && !line.contains("out-of-memory")
     };
     while let Some((at, mut line)) = lines.next() {
-        let signature = if opens_report(&line) {
+        let mut finding = if opens_report(&line) {
             // The message of undefined behaviour is one line, and ordinary lines follow it.
             let length = if line.contains("runtime error: ") {
                 0
@@ -179,7 +192,7 @@ fn logged_failures(
                 !it.starts_with("=====") && !it.starts_with("SUMMARY") && !opens_report(it)
             };
             let report = std::iter::from_fn(|| lines.next_if(continues)).take(length);
-            report_signature(&line, &Vec::from_iter(report.map(|it| it.1)))
+            report_finding(&line, &Vec::from_iter(report.map(|it| it.1)))
         } else if patterns.iter().any(|it| it.is_match(&line)) {
             if let Some((_, reason)) = lines.next_if(|_| line.ends_with(':')) {
                 line = format!("{line} {}", reason.trim());
@@ -187,23 +200,24 @@ fn logged_failures(
             if is_expected(conduct, at, &line) {
                 continue;
             }
-            Signature::new(IncidentKind::Assertion.name()).with_line(&line)
+            Finding::new(Signature::new(IncidentKind::Assertion.name()).with_line(&line))
         } else {
             continue;
         };
-        if seen.insert(signature.to_string()) {
-            let place = signature
+        if seen.insert(finding.signature.to_string()) {
+            let place = finding
+                .signature
                 .frame
                 .as_ref()
                 .map(|it| format!(" in {it}"))
                 .unwrap_or_default();
             let sentence = format!("{node} logged \"{}\"{place}. See {node}/node.log", line.trim());
+            finding.messages.push(line);
             incidents.push(incident(
                 format!("A check of the store failed on {node}"),
                 at,
                 sentence,
-                signature,
-                line,
+                finding,
             ));
         }
     }
@@ -212,7 +226,7 @@ fn logged_failures(
 
 /// Names a report by its kind, and by the innermost function of the store in its first stack. A race has two stacks, in
 /// either order.
-fn report_signature(first: &str, rest: &[String]) -> Signature {
+fn report_finding(first: &str, rest: &[String]) -> Finding {
     let groups = REPORT.captures(first).expect("it opens a report");
     let mut groups = groups.iter().skip(1).flatten().map(|it| it.as_str());
     let (file, kind) = (
@@ -223,15 +237,24 @@ fn report_signature(first: &str, rest: &[String]) -> Signature {
         let name = FRAME.captures(line)?.iter().skip(1).flatten().next()?.as_str();
         (!PLUMBING.is_match(name)).then(|| name.to_owned())
     };
-    let stacks = rest
-        .split(|line| line.trim().is_empty())
-        .filter_map(|stack| stack.iter().find_map(function));
-    let is_race = kind.to_lowercase().ends_with("race");
-    let functions = BTreeSet::from_iter(stacks.take(if is_race { 2 } else { 1 }));
-    let frame = Vec::from_iter(functions).join("-");
-    Signature::new(IncidentKind::Assertion.name())
-        .at(if file.is_empty() { &frame } else { file })
-        .with_message(kind)
+    let stacks = rest.split(|line| line.trim().is_empty());
+    let innermost = stacks.map(|stack| stack.iter().find_map(function));
+    let first = innermost.clone().flatten().next();
+    let frame = if !file.is_empty() {
+        file.to_owned()
+    } else if kind.to_lowercase().contains("data race") {
+        // Later stacks only show where the memory and the threads were created.
+        let accesses = BTreeSet::from_iter(innermost.take(2).flatten());
+        Vec::from_iter(accesses).join("-")
+    } else {
+        first.clone().unwrap_or_default()
+    };
+    let signature = Signature::new(IncidentKind::Assertion.name()).with_message(kind);
+    let mut finding = Finding::new(signature.clone().at(&frame));
+    if kind.starts_with("ThreadSanitizer: data race") {
+        finding.former_frame = first.and_then(|it| signature.at(&it).frame);
+    }
+    finding
 }
 
 #[cfg(test)]
@@ -292,11 +315,71 @@ mod tests {
         }
     }
 
+    fn recorded(name: &str) -> String {
+        let path = format!("{}/tests/data/reports/{name}.log", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read_to_string(path).expect("a recorded report")
+    }
+
+    #[test]
+    fn reports_of_gcc_and_clang_have_the_same_signatures() {
+        let race = "assertion at get-put: ThreadSanitizer data race";
+        let overflow =
+            "assertion at dies.cc: runtime error signed integer overflow N cannot be represented in type int";
+        for (report, expected) in [
+            ("tsan-get-put", race),
+            ("tsan-put-get", race),
+            (
+                "asan-freed",
+                "assertion at read_freed: AddressSanitizer heap use after free",
+            ),
+            ("ubsan-overflow", overflow),
+            ("ubsan-fatal", overflow),
+            (
+                "ubsan-optional",
+                "assertion at optional: runtime error load of value N which is not a valid value for type",
+            ),
+        ] {
+            for compiler in ["gcc", "clang"] {
+                assert_eq!(
+                    signatures(&recorded(&format!("{compiler}-{report}"))),
+                    [expected],
+                    "{compiler}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn race_fits_the_signature_of_its_first_stack() {
+        let lines = Vec::from_iter(recorded("gcc-tsan-put-get").lines().skip(2).map(str::to_owned));
+        let released = "assertion at get: ThreadSanitizer data race"
+            .parse()
+            .expect("a signature");
+        assert!(report_finding(&lines[0], &lines[1..]).fits(&released));
+    }
+
+    #[test]
+    fn undefined_behaviour_is_found_at_any_location() {
+        for (location, frame) in [
+            ("/usr/include/c++/12/bits/vector.tcc:7:1", "vector.tcc"),
+            ("/my store/Eigen/Core:7:1", "Core"),
+            ("parser.y:7", "parser.y"),
+            ("12:00:01 n1 | wal.c:7:1", "wal.c"),
+            ("(/bin/db+0x4a1)", "db"),
+            ("<unknown>", "unknown"),
+        ] {
+            let log = format!("{location}: runtime error: store to null pointer of type 'int'");
+            let expected = format!("assertion at {frame}: runtime error store to null pointer of type int");
+            assert_eq!(signatures(&log), [expected]);
+        }
+    }
+
     #[test]
     fn other_errors_are_no_findings() {
         let log = "panic: runtime error: index out of range\njava.io.IOException: reset\n\
                    ==7==ERROR: AddressSanitizer: allocator is out of memory\n==7==LeakSanitizer has encountered a fatal error.\n\
                    WARNING: ThreadSanitizer: memory layout is incompatible, possibly due to high-entropy ASLR.\n\
+                   quota.lua:12:9: runtime error: division by zero\nscript:3:1: runtime error: index out of range\n\
                    WARN rules/quota.lua:12:9: runtime error: nil";
         assert_eq!(signatures(log), [""; 0]);
     }

@@ -1,5 +1,7 @@
 //! Classifies one line of a log.
 
+use crate::finding::is_runtime_abort;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
     Warning,
@@ -79,6 +81,9 @@ pub(super) fn severity(line: &str) -> Option<Severity> {
             .starts_with(|first: char| first.is_ascii_digit())
     {
         return None;
+    }
+    if is_runtime_abort(line) {
+        return Some(Severity::Panic);
     }
     let first_word = line
         .strip_prefix("Caused by: ")

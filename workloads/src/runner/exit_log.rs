@@ -5,10 +5,11 @@ use std::io::{Cursor, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use checker::history::Nanos;
+use nemesis::ShutdownLog;
 use nemesis::fault::node::EndStatus;
 use nemesis::os::node_log::RESTART_LINE;
 
-use crate::finding::{Death, EARLIER_ERROR, with_reasons_joined};
+use crate::finding::{Death, EARLIER_ERROR, is_runtime_abort, with_reasons_joined};
 use crate::logs::{FAILURES, LogDigest, LogExcerpt, Moments, SURVIVED, log_ending};
 use crate::secrets::redact;
 
@@ -29,6 +30,19 @@ const ABORTS: [&str; 9] = [
 ];
 /// The marks of a panic that a process may survive.
 const PANICS: [&str; 4] = [" panicked at ", "\"panic\"", "PANIC", "Assertion"];
+/// Words that make a line without a log level the reason for the `abort` that follows it.
+const DEFECTS: [&str; 10] = [
+    "abort",
+    "bad ",
+    "broken",
+    "corrupt",
+    "error",
+    "invalid",
+    "mismatch",
+    "out of ",
+    "unexpected",
+    "violat",
+];
 /// How a Rust program exits after a panic.
 const PANIC_EXIT: EndStatus = EndStatus::Exited(101);
 /// The marks of an error that only passes on the panic of another thread.
@@ -47,8 +61,22 @@ pub(crate) struct ExitLog {
 impl ExitLog {
     /// Must be called before the node restarts. `None` if the log is missing or empty, as a container's is during a run.
     pub(crate) fn read(log: &Path) -> Option<Self> {
+        Self::read_from(log, 0)
+    }
+
+    /// What a node has logged since it was asked to stop, when its log had `size` bytes.
+    pub(super) fn of_shutdown(log: &Path, size: u64) -> ShutdownLog {
+        match Self::read_from(log, size) {
+            Some(log) if log.has_aborted => ShutdownLog::Abort,
+            Some(log) if log.has_panicked(None) => ShutdownLog::Panic,
+            Some(log) if log.death(None).is_failure() => ShutdownLog::Failure,
+            _ => ShutdownLog::Quiet,
+        }
+    }
+
+    fn read_from(log: &Path, offset: u64) -> Option<Self> {
         let (mut file, mut bytes) = (File::open(log).ok()?, Vec::new());
-        let start = file.metadata().ok()?.len().saturating_sub(MOST_BYTES);
+        let start = offset.max(file.metadata().ok()?.len().saturating_sub(MOST_BYTES));
         let age = file.metadata().ok()?.modified().ok()?.elapsed();
         file.seek(SeekFrom::Start(start)).ok()?;
         file.take(MOST_BYTES)
@@ -74,7 +102,7 @@ impl ExitLog {
             is_stale: false,
             has_aborted: own
                 .lines()
-                .any(|line| ABORTS.iter().any(|start| line.starts_with(start))),
+                .any(|line| is_runtime_abort(line) || ABORTS.iter().any(|start| line.starts_with(start))),
         })
     }
 
@@ -130,8 +158,10 @@ impl ExitLog {
     /// The death that this log describes, if the process survived none of its errors.
     fn cause(&self, status: Option<EndStatus>) -> Death {
         // A process that aborts has usually just said why.
+        let last = self.last_line.as_deref().unwrap_or_default().to_lowercase();
+        let has_reason = self.reason.is_some() || FAILURES.iter().chain(&DEFECTS).any(|it| last.contains(it));
         let was_signalled =
-            is_killed(status) || matches!(status, Some(EndStatus::Signaled(_))) && self.reason.is_none();
+            is_killed(status) || matches!(status, Some(EndStatus::Signaled(_))) && !has_reason;
         Death::of(
             &self.text,
             self.reason.as_deref(),
@@ -278,6 +308,158 @@ mod tests {
         }
         let death = after_restart("ERROR client hung up").death(Some(EndStatus::Signaled(11)));
         assert_eq!(death.finding("SIGSEGV").signature.to_string(), "crash: SIGSEGV");
+    }
+
+    #[test]
+    fn recorded_crash_keeps_its_reason() {
+        let mut wrong = Vec::new();
+        for (name, expected) in [
+            (
+                "cxx-assert",
+                "crash: Assertion count N failed Assertion count N failed plain * int main int char",
+            ),
+            (
+                "cxx-index",
+                "crash: Assertion __n < this size failed * std vector _Tp _Alloc reference std vector",
+            ),
+            ("cxx-pure", "crash: pure virtual method called"),
+            (
+                "cxx-throw",
+                "crash: terminate called std runtime_error gap in the log",
+            ),
+            ("glibc-bad-free", "crash: free invalid pointer"),
+            (
+                "glibc-double-free",
+                "crash: free double free detected in tcache N",
+            ),
+            ("glibc-smash", "crash: stack smashing detected terminated"),
+            (
+                "gcc-ubsan-fatal",
+                "crash: runtime error signed integer overflow N cannot be represented in type int",
+            ),
+            (
+                "clang-ubsan-fatal",
+                "crash: runtime error signed integer overflow N cannot be represented in type int",
+            ),
+            ("rust-stack", "crash: fatal runtime error stack overflow aborting"),
+            ("rust-allocation", "crash: memory allocation of N bytes failed"),
+            ("rust-no-unwind", "crash at dies.rs: gap in the log"),
+            ("rust-drop", "crash at dies.rs: gap in the log"),
+            ("rust-panic", "crash at dies.rs: gap in the log"),
+            ("go-stack", "crash at main.depth: fatal error stack overflow"),
+            (
+                "go-unlock",
+                "crash at sync.fatal: fatal error sync unlock of unlocked mutex",
+            ),
+            ("go-closed", "crash at main.main: panic close of closed channel"),
+            (
+                "jvm-stack",
+                "crash at Dies.depth: Exception in thread main java lang StackOverflowError",
+            ),
+            (
+                "jvm-throw",
+                "crash at Dies.main: Exception in thread main java lang IllegalStateException gap in the log",
+            ),
+            (
+                "jvm-heap",
+                "crash: Terminating due to java lang OutOfMemoryError Java heap space",
+            ),
+            (
+                "jvm-heap-abort",
+                "crash: fatal error OutOfMemory encountered Java heap space",
+            ),
+            (
+                "node-heap",
+                "crash: Reached heap limit Allocation failed JavaScript heap out of memory",
+            ),
+            (
+                "node-stack",
+                "crash at depth: RangeError Maximum call stack size exceeded",
+            ),
+            (
+                "python-stack",
+                "crash at depth: RecursionError maximum recursion depth exceeded",
+            ),
+            (
+                "python-fatal",
+                "crash at module: Fatal Python error gap in the log",
+            ),
+            (
+                "python-segv",
+                "crash at load: Fatal Python error Segmentation fault",
+            ),
+        ] {
+            let path = format!("{}/tests/data/reports/{name}.log", env!("CARGO_MANIFEST_DIR"));
+            let recorded = std::fs::read_to_string(path).expect("a recorded report");
+            let (code, report) = recorded.split_once('\n').expect("a status");
+            let code: i32 = code.parse().expect("a number");
+            let direct = if code > 128 {
+                EndStatus::Signaled(code - 128)
+            } else {
+                EndStatus::Exited(code)
+            };
+            let by_shell = if code == 134 {
+                "start.sh: line 3: 71 Aborted    ./db\n"
+            } else {
+                ""
+            };
+            for (log, status) in [
+                (report.to_owned(), direct),
+                (
+                    format!("ERROR client hung up\n{report}{by_shell}"),
+                    EndStatus::Exited(code),
+                ),
+            ] {
+                let found = after_restart(&log)
+                    .death(Some(status))
+                    .finding("status")
+                    .signature
+                    .to_string();
+                if found != expected {
+                    wrong.push(format!("{name}, {status}: {found}"));
+                }
+            }
+        }
+        assert!(wrong.is_empty(), "{wrong:#?}");
+    }
+
+    #[test]
+    fn abort_is_named_by_its_last_line_only_if_that_reports_a_defect() {
+        for (text, signature) in [
+            (
+                "checksum mismatch in block 7",
+                "crash: checksum mismatch in block N",
+            ),
+            ("served a request", "crash: status"),
+        ] {
+            let death = after_restart(text).death(Some(EndStatus::Signaled(6)));
+            assert_eq!(death.finding("status").signature.to_string(), signature);
+        }
+    }
+
+    #[test]
+    fn shutdown_is_judged_by_what_was_logged_during_it() {
+        let earlier = "thread 'http' panicked at a.rs:1:1:\nhang-up\nFATAL no such user\n";
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for (text, expected) in [
+            ("", ShutdownLog::Quiet),
+            ("INFO shutting down\nINFO bye", ShutdownLog::Quiet),
+            ("FATAL received signal 15", ShutdownLog::Quiet),
+            (
+                r#"{"level":"fatal","msg":"Verification failed"}"#,
+                ShutdownLog::Failure,
+            ),
+            ("thread 'log' panicked at a.rs:1:1:\nclosed", ShutdownLog::Panic),
+            ("panic: close of closed channel", ShutdownLog::Abort),
+            ("free(): invalid pointer", ShutdownLog::Abort),
+        ] {
+            std::fs::write(&file, format!("{earlier}{text}")).expect("written");
+            assert_eq!(
+                ExitLog::of_shutdown(file.path(), earlier.len() as u64),
+                expected,
+                "{text}"
+            );
+        }
     }
 
     /// What runtimes print when they die for a REASON.

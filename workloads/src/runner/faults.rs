@@ -1,18 +1,20 @@
 //! Records the nemesis' events in the history and the progress display.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use checker::history::Nanos;
 use nemesis::backend::lab::Lab;
 use nemesis::fault::effect::ProcessChange;
 use nemesis::{FaultId, Nemesis, NodeId, Record, is_forced_stop};
+use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::exit_log::ExitLog;
 use super::progress::Live;
-use crate::analysis::events::LAST_CALLS;
+use crate::analysis::events::{DISK_FULL, LAST_CALLS};
 use crate::analysis::{DiskLoss, Note};
 use crate::cluster::Member;
 use crate::record::recorder::Recorder;
@@ -20,6 +22,17 @@ use crate::secrets::redact;
 
 /// How many file calls of a killed node the history keeps.
 const CALLS_BEFORE_A_KILL: usize = 4;
+/// A disk with fewer free bytes is full.
+const LEAST_FREE: u64 = 1 << 20;
+
+/// Whether the disk of `file` has no room for data, or for more files. A node there cannot even log why it exits.
+fn is_on_full_disk(file: &Path) -> bool {
+    // A file system without a limit reports a total of 0.
+    statvfs(file).is_ok_and(|disk| {
+        disk.blocks() > 0 && disk.blocks_available() * disk.fragment_size() < LEAST_FREE
+            || disk.files() > 0 && disk.files_available() == 0
+    })
+}
 
 /// Records what the nemesis does, whether the schedule or a user of the `nemesis` command requested it.
 #[derive(Clone)]
@@ -66,10 +79,18 @@ impl Watch {
     pub(super) fn over(&self, nemesis: &mut Nemesis, members: &[Member], lab: Option<Lab>) {
         lab.iter().for_each(Lab::log_disk_calls);
         let members = members.to_vec();
-        let log_of =
-            move |node: &NodeId| ExitLog::read(members.iter().find(|it| it.id == *node)?.log.as_ref()?);
-        let read = log_of.clone();
-        nemesis.detect_panics(move |node, status| read(node).is_some_and(|log| log.has_panicked(status)));
+        let log_of = move |node: &NodeId| members.iter().find(|it| it.id == *node)?.log.clone();
+        let path_of = log_of.clone();
+        nemesis.detect_panics(move |node, status| {
+            let log = path_of(node).and_then(|path| ExitLog::read(&path));
+            log.is_some_and(|log| log.has_panicked(status))
+        });
+        let path_of = log_of.clone();
+        nemesis.watch_shutdowns(move |node| {
+            let path = path_of(node).unwrap_or_default();
+            let size = path.metadata().map_or(0, |it| it.len());
+            Box::new(move || ExitLog::of_shutdown(&path, size))
+        });
         let watch = self.clone();
         nemesis.observe(move |record| watch.notice(record, &log_of, lab.as_ref()));
         let recorder = self.recorder.clone();
@@ -79,13 +100,18 @@ impl Watch {
         });
     }
 
-    fn notice(&self, record: &Record, log_of: impl Fn(&NodeId) -> Option<ExitLog>, lab: Option<&Lab>) {
+    fn notice(&self, record: &Record, log_of: impl Fn(&NodeId) -> Option<PathBuf>, lab: Option<&Lab>) {
         let mut value = serde_json::to_value(record).expect("a record is plain data");
         if let Record::Crashed { node, status } = record
-            && let Some(log) = log_of(node)
+            && let Some(path) = log_of(node)
         {
-            value["quote"] = log.quote_for(*status).into();
-            value["death"] = serde_json::json!(log.death(*status));
+            if let Some(log) = ExitLog::read(&path) {
+                value["quote"] = log.quote_for(*status).into();
+                value["death"] = serde_json::json!(log.death(*status));
+            }
+            if is_on_full_disk(&path) {
+                value[DISK_FULL] = true.into();
+            }
         }
         if let (Record::Applied(applied), Some(lab)) = (record, lab) {
             for (node, _) in applied

@@ -26,6 +26,8 @@ pub(crate) enum DoubtKind {
     KilledFromOutside,
     /// A node died of one of the breakpoints with which Ordeal traces its functions.
     KilledByTracer,
+    /// A node failed for lack of disk space that no fault had taken away.
+    OutOfSpace,
     /// The load ended earlier than planned.
     CutShort,
     /// This version of Ordeal cannot read a part of the history.
