@@ -3,7 +3,6 @@
 //! All times in a file are scaled by the same factor, so their order is exact. The unit is guessed unless a column name
 //! gives it. A wrong guess affects the displayed times, and time limits such as that of `eventual:10s`.
 
-
 use super::atom::atom;
 use crate::history::{Nanos, Real, TimeScale, Value};
 

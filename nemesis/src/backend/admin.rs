@@ -14,7 +14,7 @@ use super::linux::netfilter::everywhere;
 
 use crate::fault::MembershipChange;
 use crate::fault::node::NodeId;
-use crate::os::https::{ClientConfig, Identity, https_config};
+use crate::os::https::{ClientConfig, ServerNames, Trust, https_config};
 
 /// The admin requests that a system supports. All are optional.
 ///
@@ -161,9 +161,6 @@ pub struct AdminClient {
     member_requests: Option<Box<dyn MemberRequests>>,
 }
 
-/// Returns the DNS name of the server at an address, if it has one.
-pub type ServerNames = Box<dyn Fn(SocketAddr) -> Option<String> + Send + Sync>;
-
 fn http_builder(tls: &ClientConfig) -> reqwest::blocking::ClientBuilder {
     // A proxy from the environment or a redirect would send the request to the wrong node.
     reqwest::blocking::Client::builder()
@@ -207,22 +204,18 @@ impl AdminClient {
         Ok(())
     }
 
-    /// Creates a client for these nodes. It presents `identity` as its TLS certificate.
+    /// Creates a client for these nodes. It trusts this machine's certificate authorities.
     ///
     /// # Errors
-    /// If the HTTP client cannot be built, or the certificate cannot be read.
-    pub fn new(
-        requests: Requests,
-        endpoints: BTreeMap<NodeId, Endpoint>,
-        identity: Option<&Identity>,
-    ) -> io::Result<AdminClient> {
-        let tls = https_config(identity, None)?;
+    /// If the HTTP client cannot be built.
+    pub fn new(requests: Requests, endpoints: BTreeMap<NodeId, Endpoint>) -> io::Result<AdminClient> {
+        let tls = https_config(None, &Trust::System)?;
         Ok(AdminClient {
             requests,
             endpoints,
             http: http_builder(&tls).build().map_err(io::Error::other)?,
             tls,
-            server_names: Box::new(|_| None),
+            server_names: ServerNames::default(),
             other: None,
             member_requests: None,
         })
@@ -433,10 +426,10 @@ impl AdminClient {
             .strip_prefix("https://")
             .and_then(|rest| rest.split('/').next())
             && let Ok(node) = authority.parse::<SocketAddr>()
-            && let Some(name) = (self.server_names)(node)
+            && let Some(name) = self.server_names.of(node)
         {
             url = url.replacen(authority, &format!("{name}:{}", node.port()), 1);
-            let named = http_builder(&self.tls).resolve(&name, node);
+            let named = http_builder(&self.tls).resolve(name, node);
             http = named.build().map_err(|error| error.to_string())?;
         }
         let mut call = http.request(method, url).timeout(timeout);
@@ -519,7 +512,7 @@ mod tests {
             (NodeId::numbered(number), Endpoint { url, address })
         };
         let endpoints = (1..=12).map(endpoint).collect();
-        let client = AdminClient::new(Requests::default(), endpoints, None).expect("a client");
+        let client = AdminClient::new(Requests::default(), endpoints).expect("a client");
         for name in ["n12", "10.99.0.12", "http://10.99.0.12:2380/raft"] {
             assert_eq!(client.node_named(name), Some(NodeId::numbered(12)), "{name}");
         }
@@ -533,7 +526,7 @@ mod tests {
             let (url, address) = (format!("http://127.0.0.1:800{number}"), "127.0.0.1".to_owned());
             (NodeId::numbered(number), Endpoint { url, address })
         };
-        let client = AdminClient::new(Requests::default(), (1..=3).map(endpoint).collect(), None).unwrap();
+        let client = AdminClient::new(Requests::default(), (1..=3).map(endpoint).collect()).unwrap();
         for name in ["n2", "127.0.0.1:8002", "http://localhost:8002/"] {
             assert_eq!(client.node_named(name), Some(NodeId::numbered(2)), "{name}");
         }

@@ -170,5 +170,7 @@ fn cluster_file(args: &LabArgs, lab: &Lab, owner: u32) -> ClusterFile {
         nodes: lab.nodes().iter().map(node).collect(),
         requests: Requests::default(),
         identity: None,
+        trust: crate::os::https::Trust::Any,
+        server_names: Default::default(),
     }
 }

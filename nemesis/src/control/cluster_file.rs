@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::backend::admin::{AdminClient, Endpoint, Requests};
 use crate::backend::ssh::SshCluster;
 use crate::fault::node::{ClusterNode, NodeId};
-use crate::os::https::Identity;
+use crate::os::https::{Identity, ServerNames, Trust, https_config};
 
 /// Name of the file.
 pub const FILE_NAME: &str = "cluster.json";
@@ -46,6 +46,12 @@ pub struct ClusterFile {
     /// The clients' TLS identity, if the nodes require certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Identity>,
+    /// Which server certificates clients accept.
+    #[serde(default)]
+    pub trust: Trust,
+    /// The names in those certificates.
+    #[serde(default)]
+    pub server_names: ServerNames,
 }
 
 /// How a cluster is run.
@@ -175,7 +181,12 @@ impl ClusterFile {
             .iter()
             .map(|node| (node.id.clone(), endpoint(node)))
             .collect();
-        AdminClient::new(self.requests.clone(), endpoints, self.identity.as_ref())
+        let mut client = AdminClient::new(self.requests.clone(), endpoints)?;
+        let tls = https_config(self.identity.as_ref(), &self.trust)?;
+        client
+            .set_tls(tls, self.server_names.clone())
+            .map_err(io::Error::other)?;
+        Ok(client)
     }
 }
 
@@ -192,6 +203,8 @@ mod tests {
             nodes: Vec::new(),
             requests: Requests::default(),
             identity: None,
+            trust: Trust::Any,
+            server_names: ServerNames::default(),
         }
     }
 

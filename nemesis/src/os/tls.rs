@@ -1,11 +1,9 @@
 //! The TLS settings of every client. `ordeal-drivers` compiles this file too.
-//!
-//! Without a CA file, any server certificate is accepted, because no certificate names the lab's addresses.
 
 use std::fmt::Display;
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -14,30 +12,51 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use serde::{Deserialize, Serialize};
 
-/// The settings of a client. `identity` is the PEM file of its certificate and that of its private key. With `ca`, a
-/// PEM file of certificates, the server must have a certificate for its name that one of them has signed.
+/// Which servers a client accepts. A certificate that is verified must also have the server's name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Trust {
+    /// Those whose certificate an authority of this machine has signed.
+    #[default]
+    System,
+    /// Those whose certificate is in this PEM file, or is signed by one in it.
+    Ca(PathBuf),
+    /// All: nothing is verified.
+    Any,
+}
+
+/// The authorities of this machine. They are read at the first handshake, since most runs have none.
+static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+});
+
+/// The settings of a client. `identity` is the PEM file of its certificate and that of its private key.
 ///
 /// # Errors
 /// If a file cannot be used. The error names it.
-pub fn tls_config(identity: Option<(&Path, &Path)>, ca: Option<&Path>) -> io::Result<ClientConfig> {
+pub fn tls_config(identity: Option<(&Path, &Path)>, trust: &Trust) -> io::Result<ClientConfig> {
     #[expect(
         deprecated,
         reason = "the post-quantum provider needs a long build of a C library"
     )]
     let provider = rustls::crypto::ring::default_provider();
-    let read_ca = |ca: &Path| {
-        certificates(ca)
-            .map_err(|why| io::Error::other(format!("cannot use {} as a CA file: {why}", ca.display())))
+    let trusted = match trust {
+        Trust::Ca(ca) => certificates(ca)
+            .map_err(|why| io::Error::other(format!("cannot use {} as a CA file: {why}", ca.display())))?,
+        Trust::System | Trust::Any => Vec::new(),
     };
-    let mut verifier = Verifier {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    let verifier = Verifier {
         algorithms: provider.signature_verification_algorithms,
-        trusted: ca.map(read_ca).transpose()?.unwrap_or_default(),
-        roots: RootCertStore::empty(),
+        trust: trust.clone(),
+        trusted,
+        roots,
     };
-    verifier
-        .roots
-        .add_parsable_certificates(verifier.trusted.iter().cloned());
     let builder = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
@@ -84,9 +103,34 @@ fn parse<'a>(
 #[derive(Debug)]
 struct Verifier {
     algorithms: WebPkiSupportedAlgorithms,
-    /// The certificates of the CA file. Without any, nothing is verified.
+    trust: Trust,
+    /// The certificates of the CA file.
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
+}
+
+impl Verifier {
+    fn verify(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), String> {
+        let roots = match self.trust {
+            Trust::Any => return Ok(()),
+            Trust::System => &SYSTEM_ROOTS,
+            Trust::Ca(_) => &self.roots,
+        };
+        let parsed = parse(certificate, "the server's certificate")?;
+        // A self-signed certificate is often marked as a CA, and then no chain may end in it.
+        if !self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) {
+            let algorithms = self.algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)
+                .map_err(|error| format!("{error}. In [tls], set `ca`, or `insecure = true`"))?;
+        }
+        verify_server_name(&parsed, name).map_err(|error| format!("{error}. In [tls], set `server_name`"))
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -98,21 +142,8 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !self.trusted.is_empty() {
-            let parsed = parse(certificate, "the server's certificate").map_err(Error::General)?;
-            // A self-signed certificate is often marked as a CA, and then no chain may end in it.
-            if !self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) {
-                let algorithms = self.algorithms.all;
-                verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    &self.roots,
-                    intermediates,
-                    now,
-                    algorithms,
-                )?;
-            }
-            verify_server_name(&parsed, name)?;
-        }
+        self.verify(certificate, intermediates, name, now)
+            .map_err(Error::General)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -122,7 +153,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match self.trusted.is_empty() {
+        match self.trust == Trust::Any {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => verify_tls12_signature(message, certificate, signature, &self.algorithms),
         }
@@ -134,7 +165,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match self.trusted.is_empty() {
+        match self.trust == Trust::Any {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => verify_tls13_signature(message, certificate, signature, &self.algorithms),
         }
@@ -142,7 +173,7 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.algorithms.supported_schemes();
-        if self.trusted.is_empty() {
+        if self.trust == Trust::Any {
             schemes.extend([SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448]);
         }
         schemes

@@ -122,6 +122,8 @@ fn cluster_file(folder: &Path) -> ClusterFile {
         nodes: (0..NODES).map(node).collect(),
         requests: Requests::default(),
         identity: None,
+        trust: Default::default(),
+        server_names: Default::default(),
     }
 }
 

@@ -97,7 +97,7 @@ impl Grpc {
         setup["tls"] = (system.driver == DriverKind::Grpcs).into();
         setup["identity"] = serde_json::to_value(identity.map(|files| (&files.certificate, &files.key)))?;
         setup["reflection_metadata"] = json!(system.constant_metadata(&bind_params(system)));
-        setup["ca"] = serde_json::to_value(&system.tls.ca)?;
+        setup["trust"] = serde_json::to_value(system.tls.trust())?;
         Ok(Self::with_setup(program, setup, &system.tls))
     }
 
@@ -130,7 +130,7 @@ impl Grpc {
         };
         let mut setup = self.setup.clone();
         setup["address"] = node.to_string().into();
-        setup["server_name"] = self.tls.name_of(node).into();
+        setup["server_name"] = self.tls.names.of(node).into();
         process.write(setup).await?;
         Ok(process)
     }

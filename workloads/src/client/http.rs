@@ -45,7 +45,7 @@ impl Http {
         identity: Option<&Identity>,
         servers: &Tls,
     ) -> io::Result<Self> {
-        let tls = https_config(identity, servers.ca.as_deref())?;
+        let tls = https_config(identity, &servers.trust())?;
         Ok(Self {
             client: builder(&tls, patience).build().map_err(io::Error::other)?,
             named: Arc::default(),
@@ -63,7 +63,7 @@ impl Http {
     }
 
     fn client(&self, node: SocketAddr) -> reqwest::Result<reqwest::Client> {
-        let Some(name) = self.servers.name_of(node) else {
+        let Some(name) = self.servers.names.of(node) else {
             return Ok(self.client.clone());
         };
         Ok(match self.named.lock().entry(node) {
@@ -76,7 +76,7 @@ impl Http {
     }
 
     fn base_url(&self, node: SocketAddr) -> String {
-        match self.servers.name_of(node) {
+        match self.servers.names.of(node) {
             Some(name) => format!("{}://{name}:{}", self.scheme, node.port()),
             None => format!("{}://{node}", self.scheme),
         }
@@ -312,7 +312,7 @@ mod tests {
     ) -> Result<String, String> {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let node = listener.local_addr().expect("bound");
-        tls.hosts.insert(node, host.to_owned());
+        tls.names.hosts.insert(node, host.to_owned());
         let http = Http::new(Duration::from_secs(60), "https", None, &tls).expect("a client");
         let provider = rustls::crypto::CryptoProvider::get_default().expect("installed by the client");
         let config = rustls::ServerConfig::builder_with_provider(provider.clone())
@@ -369,11 +369,11 @@ mod tests {
             ("any.invalid", None, Some("ca"), "not valid for name"),
             ("db.invalid", None, Some("other"), "UnknownIssuer"),
         ] {
-            let tls = Tls {
+            let mut tls = Tls {
                 ca: ca.map(|name| folder.path().join(name)),
-                server_name: server_name.map(str::to_owned),
                 ..Tls::default()
             };
+            tls.names.all = server_name.map(str::to_owned);
             let sent = format!("{:?}", name_sent(&own, &key, host, tls).await);
             assert!(sent.contains(expected), "{host} {ca:?}: {sent}");
         }

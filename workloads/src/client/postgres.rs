@@ -53,7 +53,7 @@ impl Postgres {
         Ok(Self {
             idle: Pool::default(),
             login: Box::new(config),
-            tls: Arc::new(tls_config(identity, tls.ca.as_deref())?),
+            tls: Arc::new(tls_config(identity, &tls.trust())?),
             servers: tls.clone(),
             requires_tls: identity.is_some() || tls.is_required(),
         })
@@ -77,7 +77,7 @@ impl Postgres {
             return Err(io::Error::other("the server does not offer TLS"));
         }
         let connector = TlsConnector::from(self.tls.clone());
-        let name = (self.servers.name_of(node)).and_then(|name| ServerName::try_from(name.to_owned()).ok());
+        let name = (self.servers.names.of(node)).and_then(|name| ServerName::try_from(name.to_owned()).ok());
         let stream = connector
             .connect(name.unwrap_or(node.ip().into()), socket)
             .await?;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::backend::admin::{AdminClient, AskOtherwise, refers_to};
-use nemesis::os::https::https_config;
 use nemesis::{ClusterFile, NodeId};
 use tokio::runtime::Handle;
 
@@ -138,10 +137,7 @@ impl ProberSlot {
 
     /// The client with which the nemesis finds the leader and changes members.
     pub(super) fn admin_client(&self, file: &ClusterFile, system: &System) -> Result<AdminClient> {
-        let tls = system.tls.clone();
-        let config = https_config(file.identity.as_ref(), tls.ca.as_deref())?;
-        let mut client = file.asker().context("cannot create the nemesis' HTTP client")?;
-        client.set_tls(config, Box::new(move |node| tls.name_of(node).map(str::to_owned)))?;
+        let client = file.asker().context("cannot create the nemesis' HTTP client")?;
         Ok(match &system.leader {
             Some(_) => client.asking(self.for_nemesis()),
             None => client,

@@ -137,6 +137,9 @@ impl Cluster {
             seed,
             owner,
         } = parts;
+        let mut system = system.clone();
+        system.tls.is_external = deployment.outlives_run();
+        let system = &system;
         let programs = programs::prepare(system, &members, dir, deployment.key_space().as_ref())?;
         let grpc = system
             .rpcs()
@@ -160,6 +163,8 @@ impl Cluster {
             nodes: nodes.collect(),
             requests: system.requests.clone(),
             identity: system.login.identity.clone(),
+            trust: system.tls.trust(),
+            server_names: system.tls.names.clone(),
         };
         let prober_slot = ProberSlot::default();
         let operator = actions::Operator::of(system, &members, dir.path(), &mut nemesis);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use nemesis::os::https::Trust;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::binary::client_program;
@@ -77,9 +78,15 @@ pub(super) fn launches(system: &System, members: &[Member], dir: &RunDir) -> Res
             |(name, text): (&String, &crate::system::Template)| (name.into(), text.fill(&bound).into());
         let mut env: Vec<(OsString, OsString)> = client.env.iter().map(fill).collect();
         env.push(python_path(&env, &files));
-        let (name, ca) = (system.tls.name_of(member.client), system.tls.ca.as_ref());
+        let (name, ca) = (system.tls.names.of(member.client), system.tls.ca.as_ref());
         env.extend(name.map(|name| ("ORDEAL_TLS_SERVER_NAME".into(), name.into())));
         env.extend(ca.map(|ca| ("ORDEAL_TLS_CA".into(), ca.into())));
+        let insecure = if system.tls.trust() == Trust::Any {
+            "1"
+        } else {
+            "0"
+        };
+        env.push(("ORDEAL_TLS_INSECURE".into(), insecure.into()));
         Launch {
             node: member.id.to_string(),
             program: program.clone(),

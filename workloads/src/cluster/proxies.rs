@@ -27,8 +27,8 @@ impl Cluster {
         for member in self.serving().to_vec() {
             let proxy = self.nemesis.lock().proxy_clients(&member.id, member.client)?;
             self.proxies.insert(member.id, proxy);
-            let host = self.tls.hosts.get(&member.client).cloned();
-            self.tls.hosts.extend(host.map(|host| (proxy, host)));
+            let host = self.tls.names.hosts.get(&member.client).cloned();
+            self.tls.names.hosts.extend(host.map(|host| (proxy, host)));
         }
         let Some(programs) = &self.programs else {
             return Ok(());

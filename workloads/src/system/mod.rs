@@ -96,7 +96,7 @@ pub enum DriverKind {
     /// HTTP/1.1.
     #[default]
     Http,
-    /// HTTP over TLS, without verifying the nodes' certificates.
+    /// HTTP over TLS.
     Https,
     /// The protocol of Redis (RESP).
     Redis,

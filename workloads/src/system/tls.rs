@@ -1,11 +1,9 @@
 //! The `[tls]` table: how clients name and verify the servers.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use nemesis::os::https::ServerName;
-use serde::Deserialize;
+use nemesis::os::https::{ServerNames, Trust, is_dns_name};
+use serde::{Deserialize, Deserializer};
 
 use super::DriverKind;
 use super::problem::Problem;
@@ -13,30 +11,38 @@ use super::problem::Problem;
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
-    /// The PEM file to verify the servers against. Without it, any certificate is accepted.
+    /// The PEM file to verify the servers against.
     pub(crate) ca: Option<PathBuf>,
-    /// The name of every server.
-    pub(crate) server_name: Option<String>,
-    /// The host of each endpoint, as the user typed it.
+    /// Accepts any certificate.
+    #[serde(default)]
+    pub(crate) insecure: bool,
+    #[serde(default, rename = "server_name", deserialize_with = "one_name")]
+    pub(crate) names: ServerNames,
+    /// Whether the cluster is one that Ordeal did not start.
     #[serde(skip)]
-    pub(crate) hosts: BTreeMap<SocketAddr, String>,
+    pub(crate) is_external: bool,
+}
+
+fn one_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ServerNames, D::Error> {
+    Ok(ServerNames {
+        all: Some(String::deserialize(deserializer)?),
+        ..ServerNames::default()
+    })
 }
 
 impl Tls {
     /// Whether the file sets any key.
     pub(crate) fn is_required(&self) -> bool {
-        self.ca.is_some() || self.server_name.is_some()
+        self.ca.is_some() || self.insecure || self.names.all.is_some()
     }
 
-    /// The DNS name to send to the server at `node`, which may be another port of an endpoint.
-    pub(crate) fn name_of(&self, node: SocketAddr) -> Option<&str> {
-        let same_host = || Some(self.hosts.iter().find(|(known, _)| known.ip() == node.ip())?.1);
-        let name = self
-            .server_name
-            .as_ref()
-            .or(self.hosts.get(&node))
-            .or_else(same_host)?;
-        is_dns_name(name).then_some(name.as_str())
+    /// Nodes that Ordeal starts need no proof of who they are, and no certificate names the lab's addresses.
+    pub(crate) fn trust(&self) -> Trust {
+        match &self.ca {
+            Some(ca) => Trust::Ca(ca.clone()),
+            None if self.is_external && !self.insecure => Trust::System,
+            None => Trust::Any,
+        }
     }
 
     pub(super) fn check(&self, driver: DriverKind) -> Result<(), Problem> {
@@ -50,14 +56,14 @@ impl Tls {
             let message = "this driver has no TLS: set `driver` to \"https\", \"grpcs\" or \"postgres\", or remove [tls]";
             return Err(Problem::new("tls", "", message));
         }
-        if !self.server_name.as_deref().is_none_or(is_dns_name) {
+        if self.insecure && self.ca.is_some() {
+            let message = "`insecure` accepts any certificate, and `ca` only some: remove one of them";
+            return Err(Problem::new("tls", "insecure", message));
+        }
+        if !self.names.all.as_deref().is_none_or(is_dns_name) {
             let message = "`server_name` must be a DNS name without a port, such as \"db.example.com\"";
             return Err(Problem::new("tls", "server_name", message));
         }
         Ok(())
     }
-}
-
-fn is_dns_name(name: &str) -> bool {
-    matches!(ServerName::try_from(name), Ok(ServerName::DnsName(_)))
 }

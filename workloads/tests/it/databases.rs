@@ -180,20 +180,17 @@ fn runs_on_one_postgres_have_tables_of_their_own() {
 
     // This database needs TLS, but no client certificate.
     let file = database.dir.path().join("system.toml");
-    fs::write(
-        &file,
-        native.replace(
-            "certificate = 'own.pem'\nkey = 'own.key'",
-            "database = 'template1'",
-        ),
-    )
-    .expect("written");
+    let system = native.replace(
+        "certificate = 'own.pem'\nkey = 'own.key'",
+        "database = 'template1'",
+    );
     let line = format!("doctor --endpoints 127.0.0.1:{} --system", database.port);
-    let output = workloads(database.dir.path())
-        .args(line.split(' '))
-        .arg(file)
-        .output();
-    let (code, out, errors) = said(&output.expect("starts"));
+    let doctor = |system: &str| {
+        fs::write(&file, system).expect("written");
+        let mut command = workloads(database.dir.path());
+        said(&command.args(line.split(' ')).arg(&file).output().expect("starts"))
+    };
+    let (code, out, errors) = doctor(&format!("{system}\n[tls]\ninsecure = true"));
     assert_eq!(code, Some(0), "{out}{errors}");
 }
 

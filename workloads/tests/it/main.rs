@@ -9,6 +9,7 @@ mod schema;
 
 mod addresses;
 mod architecture;
+mod certificates;
 mod ci;
 mod clients;
 mod command_line;
@@ -49,6 +50,7 @@ mod secrets;
 mod serve;
 mod services;
 mod shipped;
+mod shutdowns;
 mod side_effects;
 mod simulation;
 mod stores;

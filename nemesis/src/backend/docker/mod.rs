@@ -203,7 +203,7 @@ impl DockerBackend {
             ))
         };
         let endpoints = self.nodes.iter().filter_map(endpoint).collect();
-        AdminClient::new(Requests::of_kvnode(), endpoints, None)
+        AdminClient::new(Requests::of_kvnode(), endpoints)
     }
 
     /// The id of a node's container.

@@ -282,7 +282,7 @@ impl Store {
             };
             (node.clone(), end)
         };
-        AdminClient::new(requests, nodes.iter().map(endpoint).collect(), None).expect("an HTTP client")
+        AdminClient::new(requests, nodes.iter().map(endpoint).collect()).expect("an HTTP client")
     }
 
     pub(crate) fn has(&self, node: &NodeId) -> bool {

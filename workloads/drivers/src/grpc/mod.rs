@@ -28,8 +28,8 @@ struct Setup {
     tls: bool,
     /// The files of the client's certificate and key.
     identity: Option<(PathBuf, PathBuf)>,
-    /// The file to verify the server against.
-    ca: Option<PathBuf>,
+    #[serde(default)]
+    trust: crate::tls::Trust,
     /// The name that TLS sends and verifies. Default: the address.
     server_name: Option<String>,
     /// Sent with reflection requests, besides the metadata of the call that needs the schema.
@@ -93,9 +93,7 @@ async fn serve_lines() -> Result<()> {
     };
     let setup: Setup = serde_json::from_str(&first).context("malformed first line")?;
     let identity = (setup.identity.as_ref()).map(|(certificate, key)| (certificate.as_path(), key.as_path()));
-    let tls = setup
-        .tls
-        .then(|| crate::tls::tls_config(identity, setup.ca.as_deref()));
+    let tls = setup.tls.then(|| crate::tls::tls_config(identity, &setup.trust));
     let mut client = Client {
         channel: Channel::new(
             setup.address,

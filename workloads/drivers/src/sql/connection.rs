@@ -11,6 +11,8 @@ use postgres::tls::MakeTlsConnect;
 use postgres::{SimpleQueryMessage, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use crate::tls::Trust;
+
 /// MariaDB's "Record has changed since last read", which has no SQLSTATE of its own.
 const ER_CHECKREAD: u16 = 1020;
 
@@ -25,7 +27,7 @@ pub(super) struct Tls<'a> {
     pub(super) required: bool,
     /// The files of the client's certificate and key.
     pub(super) identity: Option<(&'a Path, &'a Path)>,
-    pub(super) ca: Option<&'a Path>,
+    pub(super) trust: Trust,
     /// The name to send and verify instead of the URL's host.
     pub(super) server_name: Option<String>,
 }
@@ -131,7 +133,7 @@ impl Server {
     pub(super) fn parse(url: &str, password: Option<String>, tls: &Tls<'_>) -> Result<Self> {
         // Only PostgreSQL uses this config. Building it for MySQL too reports a bad certificate or key now; MySQL's
         // library would read those files only when it connects.
-        let tls_config = crate::tls::tls_config(tls.identity, tls.ca)?;
+        let tls_config = crate::tls::tls_config(tls.identity, &tls.trust)?;
         match url.split_once("://") {
             Some(("postgres" | "postgresql", _)) => {
                 let mut config: postgres::Config = url.parse().context("invalid PostgreSQL URL")?;
@@ -167,9 +169,12 @@ impl Server {
                     {
                         opts = opts.ip_or_hostname(Some(name));
                     }
-                    let ssl = mysql::SslOpts::default()
-                        .with_danger_accept_invalid_certs(tls.ca.is_none())
-                        .with_root_cert_path(tls.ca.map(Path::to_owned));
+                    let ssl = mysql::SslOpts::default();
+                    let ssl = match &tls.trust {
+                        Trust::System => ssl,
+                        Trust::Ca(ca) => ssl.with_root_cert_path(Some(ca.clone())),
+                        Trust::Any => ssl.with_danger_accept_invalid_certs(true),
+                    };
                     opts = opts.ssl_opts(ssl.with_client_identity(identity));
                 }
                 Ok(Self::Mysql(opts.pass(password).into()))

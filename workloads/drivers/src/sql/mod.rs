@@ -16,6 +16,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
+use crate::tls::Trust;
 use connection::{Server, Tls};
 use isolation::Isolation;
 use session::{Failure, Session, Settings, Technique};
@@ -26,7 +27,7 @@ pub(crate) struct Args {
     /// postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE. The password is in the URL or in the
     /// environment variable ORDEAL_SQL_PASSWORD
     url: String,
-    /// Require TLS. Without --ca, any server certificate is accepted
+    /// Require TLS. The server is verified unless ORDEAL_TLS_INSECURE is 1, as [tls] in the system file decides
     #[arg(long)]
     tls: bool,
     /// Verify the server against these certificates in PEM format; implies --tls. Default: `ca` in the system file
@@ -86,10 +87,16 @@ pub(crate) fn serve(args: &Args) -> Result<()> {
         .ca
         .clone()
         .or_else(|| std::env::var_os("ORDEAL_TLS_CA").map(PathBuf::from));
+    let required = args.tls || ca.is_some() || args.certificate.is_some();
+    let trust = match ca {
+        Some(ca) => Trust::Ca(ca),
+        None if std::env::var_os("ORDEAL_TLS_INSECURE").is_some_and(|it| it == "1") => Trust::Any,
+        None => Trust::System,
+    };
     let tls = Tls {
-        ca: ca.as_deref(),
+        trust,
         server_name: std::env::var("ORDEAL_TLS_SERVER_NAME").ok(),
-        required: args.tls || ca.is_some() || args.certificate.is_some(),
+        required,
         identity: args.certificate.as_deref().zip(args.key.as_deref()),
     };
     let mut session = Session::new(Server::parse(&args.url, password, &tls)?, settings);

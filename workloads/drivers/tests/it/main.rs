@@ -4,3 +4,4 @@ mod grpc;
 mod kvnode_proto;
 mod process;
 mod sql;
+mod tls;

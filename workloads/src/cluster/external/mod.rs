@@ -152,7 +152,7 @@ impl Provisioner for External {
             owner: plan.owner,
         };
         let mut system = plan.system.clone();
-        system.tls.hosts = self
+        system.tls.names.hosts = self
             .endpoints
             .iter()
             .map(|it| (it.address, it.host.clone()))

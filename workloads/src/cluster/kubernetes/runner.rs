@@ -55,10 +55,12 @@ pub(super) fn start(link: &'static Link, plan: &StartPlan<'_>) -> Result<Cluster
     let cluster = Cluster::assemble(parts, plan.system, plan.dir)?;
     let delete = move |node: &NodeId| link.call(Call::Delete(node.clone()));
     cluster.nemesis.lock().define_action(DELETE_POD, delete);
+    let mut system = plan.system.clone();
+    system.tls = cluster.tls.clone();
     let follower = Follower {
         first: cluster.members.clone(),
         moves,
-        system: plan.system.clone(),
+        system,
         dir: plan.dir.clone(),
         programs: cluster.programs.clone(),
         file: ClusterFile::read(&cluster.file)?,
