@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::audit::Audit;
 use super::disk_loss::DiskLoss;
-use crate::cluster::ReplicaState;
 use crate::record::recorder::Recorder;
+use crate::record::replicas::ReplicaState;
 
 /// The field of a kill's event that has the last file calls of each node that it killed.
 pub(crate) const LAST_CALLS: &str = "last_calls";

@@ -15,10 +15,10 @@ use super::events::{Entry, Note, Role, Standing, Violated};
 use super::faults::{FaultLog, FaultRecord};
 use super::operations::mutates;
 use super::{FINAL, LOAD};
-use crate::cluster::ReplicaState;
 use crate::finding::Death;
 use crate::record::notation::IS_WRITE;
 use crate::record::recorder::REQUEST;
+use crate::record::replicas::ReplicaState;
 use crate::system::is_write;
 use crate::workload::{READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
 

@@ -25,7 +25,6 @@ mod pool;
 mod postgres;
 mod probes;
 pub(crate) mod program;
-mod protos;
 #[cfg(feature = "redis")]
 mod redis;
 mod response;
@@ -48,8 +47,6 @@ use maelstrom::network::Network;
 pub(crate) use moves::Moves;
 pub(crate) use probes::{Leader, Standing};
 use program::{Owner, Programs, Session};
-pub(crate) use protos::{CallSide, ProtoDecoder};
-pub(crate) use response::Response;
 pub(crate) use router::Router;
 pub(crate) use transport::{Lost, Transport};
 

@@ -59,7 +59,7 @@ pub(crate) use network::{Isolation, LabNetwork, NOT_ON_LOOPBACK, is_link_fault, 
 pub(crate) use programs::programs_folder;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
-pub(crate) use replicas::{ReplicaState, divergences, states_of};
+pub(crate) use replicas::states_of;
 pub(crate) use restartable::{Boot, Restartable, other_files};
 pub(crate) use roles::LivenessProbe;
 pub(crate) use spec::ClusterSpec;

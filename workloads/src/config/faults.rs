@@ -455,6 +455,13 @@ mod tests {
     }
 
     #[test]
+    fn default_faults_are_in_the_catalogue() {
+        for name in DEFAULT_FAULTS {
+            assert!(specs_named(name).is_some(), "{name}");
+        }
+    }
+
+    #[test]
     fn leader_faults_are_dropped_without_a_leader_query() {
         let knows = System::find("kvnode").expect("shipped");
         let mut silent = knows.clone();

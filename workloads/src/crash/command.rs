@@ -28,10 +28,10 @@ use super::timeline::Timeline;
 use super::workload::{CheckFailure, Symptom, Violation};
 use crate::config::RECOVERY_LIMIT;
 use crate::finding::Signature;
+use crate::logs::exit_log::ExitLog;
 use crate::record::folder::RunDir;
 use crate::record::program_copy::with_its_kind;
 use crate::record::system_files::is_separator;
-use crate::runner::exit_log::ExitLog;
 use nemesis::backend::lab::Launch;
 use nemesis::os::shell::quoted;
 

@@ -17,8 +17,8 @@ use super::stacks::Tracer;
 use super::timeline::Timeline;
 use super::workload::Violation;
 use crate::finding::KnownBug;
+use crate::logs::exit_log::ExitLog;
 use crate::record::folder::RunDir;
-use crate::runner::exit_log::ExitLog;
 use crate::system::Durability;
 
 /// The settings of a subject that the exploration follows and reports.

@@ -130,159 +130,147 @@ struct WrongRead {
     indeterminate: Vec<u64>,
 }
 
-impl Observations<'_> {
-    /// What the workload calls one write.
-    fn noun(&self) -> &'static str {
-        match self.history.header().model.as_deref() {
-            Some("bank") => "transfer",
-            Some("counter" | "monotonic") => "increment",
-            Some("set") => "add",
-            Some("queue") => "enqueue",
-            Some("list-append" | "rw-register" | "long-fork") => "transaction",
-            _ => "write",
-        }
+/// What the workload calls one write.
+fn noun(run: &Observations<'_>) -> &'static str {
+    match run.history.header().model.as_deref() {
+        Some("bank") => "transfer",
+        Some("counter" | "monotonic") => "increment",
+        Some("set") => "add",
+        Some("queue") => "enqueue",
+        Some("list-append" | "rw-register" | "long-fork") => "transaction",
+        _ => "write",
     }
+}
 
-    fn diagnosis(&self, main: &Failure<'_>) -> Diagnosis {
-        use Symptom::*;
-        let (symptom, scope, real_time) = (main.symptom, &main.scope, self.real_time);
-        // A dequeue changes its queue, but is never counted as lost.
-        let writes =
-            (self.history.operations()).filter(|it| is_acknowledged_write(it) && it.f() != "dequeue");
-        // With other symptoms, writes can look missing although they were applied.
-        let is_about_writes = matches!(symptom, Lost | Diverged | Stale | Missing | Watch);
-        let extent = |fate| Extent::of(self.with_fate(fate)).filter(|_| is_about_writes);
-        let failure = (scope.from, scope.to);
-        // Without real-time order, a write and a read that misses it prove nothing.
-        let example = self.example(main).filter(|_| real_time);
-        let mut operations = self.proof.clone();
-        if let Some(example) = &example {
-            if !example.proof.is_empty() {
-                operations = Vec::from_iter(example.proof.iter().map(|id| self.history.operation(*id)));
-            }
-            operations.retain(|it| it.invoked_at() <= example.missed_at);
+fn diagnosis(run: &Observations<'_>, main: &Failure<'_>) -> Diagnosis {
+    use Symptom::*;
+    let (symptom, scope, real_time) = (main.symptom, &main.scope, run.real_time);
+    // A dequeue changes its queue, but is never counted as lost.
+    let writes = (run.history.operations()).filter(|it| is_acknowledged_write(it) && it.f() != "dequeue");
+    // With other symptoms, writes can look missing although they were applied.
+    let is_about_writes = matches!(symptom, Lost | Diverged | Stale | Missing | Watch);
+    let extent = |fate| Extent::of(run.with_fate(fate)).filter(|_| is_about_writes);
+    let failure = (scope.from, scope.to);
+    // Without real-time order, a write and a read that misses it prove nothing.
+    let example = example(run, main).filter(|_| real_time);
+    let mut operations = run.proof.clone();
+    if let Some(example) = &example {
+        if !example.proof.is_empty() {
+            operations = Vec::from_iter(example.proof.iter().map(|id| run.history.operation(*id)));
         }
-        let missed_at = example.as_ref().map(|it| it.missed_at);
-        let mut diagnosis = Diagnosis {
-            cause: CauseKind::CannotTell,
-            summary: Cause {
-                class: main.class.clone(),
-                sentence: CauseKind::CannotTell.sentence().to_owned(),
-            },
-            candidates: Vec::new(),
-            headline: None,
-            explanation: None,
-            hint: None,
-            extent: Vec::new(),
-            example,
-            failure,
-            nodes: scope.nodes.clone(),
-            lasting_faults: clues::lasting_faults(
-                self.history,
-                self.conduct,
-                self.timeline,
-                &scope.nodes,
-                failure,
-            ),
-            restarts: clues::restarts(self.history, self.timeline, &operations, missed_at),
-            fault: None,
-            files: Vec::new(),
-            acknowledged: writes.count() as u64,
-            lost: extent(Fate::Lost),
-            diverged: extent(Fate::Diverged),
-            hidden: extent(Fate::Hidden),
-            undecided: extent(Fate::Undecided),
-            first_wrong_read: self.first_wrong_read(is_about_writes),
-            life: None,
-        };
-        diagnosis.describe_writes(symptom, self.noun());
-        if let Some(balance) = self.balance.as_ref().filter(|_| symptom != Isolation) {
-            diagnosis.describe_balance(balance, self.noun());
-        }
-        if self.rollback.is_some()
-            && diagnosis.example.is_none()
-            && matches!(symptom, Stale | Missing | Other)
-        {
-            diagnosis.headline = Some("A read saw a write that was rolled back".to_owned());
-            diagnosis.explanation.clone_from(&self.rollback);
-        }
-        diagnosis.add_hint(main, clues::truncation(self.history, self.timeline, &self.proof));
-        diagnosis
+        operations.retain(|it| it.invoked_at() <= example.missed_at);
     }
+    let missed_at = example.as_ref().map(|it| it.missed_at);
+    let mut diagnosis = Diagnosis {
+        cause: CauseKind::CannotTell,
+        summary: Cause {
+            class: main.class.clone(),
+            sentence: CauseKind::CannotTell.sentence().to_owned(),
+        },
+        candidates: Vec::new(),
+        headline: None,
+        explanation: None,
+        hint: None,
+        extent: Vec::new(),
+        example,
+        failure,
+        nodes: scope.nodes.clone(),
+        lasting_faults: clues::lasting_faults(run.history, run.conduct, run.timeline, &scope.nodes, failure),
+        restarts: clues::restarts(run.history, run.timeline, &operations, missed_at),
+        fault: None,
+        files: Vec::new(),
+        acknowledged: writes.count() as u64,
+        lost: extent(Fate::Lost),
+        diverged: extent(Fate::Diverged),
+        hidden: extent(Fate::Hidden),
+        undecided: extent(Fate::Undecided),
+        first_wrong_read: first_wrong_read(run, is_about_writes),
+        life: None,
+    };
+    diagnosis.describe_writes(symptom, noun(run));
+    if let Some(balance) = run.balance.as_ref().filter(|_| symptom != Isolation) {
+        diagnosis.describe_balance(balance, noun(run));
+    }
+    if run.rollback.is_some() && diagnosis.example.is_none() && matches!(symptom, Stale | Missing | Other) {
+        diagnosis.headline = Some("A read saw a write that was rolled back".to_owned());
+        diagnosis.explanation.clone_from(&run.rollback);
+    }
+    diagnosis.add_hint(main, clues::truncation(run.history, run.timeline, &run.proof));
+    diagnosis
+}
 
-    fn example(&self, main: &Failure<'_>) -> Option<Example> {
-        let (fate, word) = match main.symptom {
-            Symptom::Lost => (Fate::Lost, "lost"),
-            Symptom::Diverged => (Fate::Diverged, "only some nodes kept it"),
-            Symptom::Stale => (Fate::Hidden, "acknowledged"),
-            Symptom::Missing => (Fate::Undecided, "acknowledged"),
-            _ => return None,
-        };
-        let ids = |list: &[Operation<'_>]| BTreeSet::from_iter(list.iter().map(|it| it.id()));
-        let (proof, writes) = (ids(&self.proof), ids(&main.scope.writes));
-        let is_in_proof =
-            |it: &MissedWrite<'_>| proof.contains(&it.write.id()) && !proof.is_disjoint(&ids(&it.misses));
-        let is_proved =
-            |it: &MissedWrite<'_>| ids(&[it.write, it.earliest_miss, it.decisive_miss]).is_subset(&proof);
-        let fits =
-            |it: &&MissedWrite<'_>| writes.contains(&it.write.id()) || writes.is_empty() && is_in_proof(it);
-        // Of the writes to a register that one read missed, the last is the one that it should have returned.
-        let is_overwritten = |it: &MissedWrite<'_>| {
-            matches!(it.write.f(), "set" | "write" | "put" | "cas" | "delete")
-                && self.with_fate(fate).filter(fits).any(|later| {
-                    later.write.key() == it.write.key()
-                        && later.decisive_miss.id() == it.decisive_miss.id()
-                        && Some(later.write.invoked_at()) > it.write.completed_at()
-                })
-        };
-        let fitting = || self.with_fate(fate).filter(fits);
-        let first = fitting().map(|it| it.decisive_miss.completed_at()).min()?;
-        let missed = fitting()
-            .filter(|it| it.decisive_miss.completed_at() == first)
-            .min_by_key(|it| (is_overwritten(it), !is_proved(it)))?;
-        Some(Example {
-            write: missed.write.id(),
-            fate: match fate {
-                Fate::Diverged if !missed.was_returned => "no read returned it",
-                Fate::Lost if missed.is_overwritten => "missing until it was overwritten",
-                _ => word,
-            },
-            missed_at: missed.decisive_miss.completed_at()?,
-            misses: ids(&missed.misses).into_iter().collect(),
-            proof: ids(&missed.witnesses)
-                .into_iter()
-                .filter(|_| !is_proved(missed))
-                .collect(),
-        })
-    }
+fn example(run: &Observations<'_>, main: &Failure<'_>) -> Option<Example> {
+    let (fate, word) = match main.symptom {
+        Symptom::Lost => (Fate::Lost, "lost"),
+        Symptom::Diverged => (Fate::Diverged, "only some nodes kept it"),
+        Symptom::Stale => (Fate::Hidden, "acknowledged"),
+        Symptom::Missing => (Fate::Undecided, "acknowledged"),
+        _ => return None,
+    };
+    let ids = |list: &[Operation<'_>]| BTreeSet::from_iter(list.iter().map(|it| it.id()));
+    let (proof, writes) = (ids(&run.proof), ids(&main.scope.writes));
+    let is_in_proof =
+        |it: &MissedWrite<'_>| proof.contains(&it.write.id()) && !proof.is_disjoint(&ids(&it.misses));
+    let is_proved =
+        |it: &MissedWrite<'_>| ids(&[it.write, it.earliest_miss, it.decisive_miss]).is_subset(&proof);
+    let fits =
+        |it: &&MissedWrite<'_>| writes.contains(&it.write.id()) || writes.is_empty() && is_in_proof(it);
+    // Of the writes to a register that one read missed, the last is the one that it should have returned.
+    let is_overwritten = |it: &MissedWrite<'_>| {
+        matches!(it.write.f(), "set" | "write" | "put" | "cas" | "delete")
+            && run.with_fate(fate).filter(fits).any(|later| {
+                later.write.key() == it.write.key()
+                    && later.decisive_miss.id() == it.decisive_miss.id()
+                    && Some(later.write.invoked_at()) > it.write.completed_at()
+            })
+    };
+    let fitting = || run.with_fate(fate).filter(fits);
+    let first = fitting().map(|it| it.decisive_miss.completed_at()).min()?;
+    let missed = fitting()
+        .filter(|it| it.decisive_miss.completed_at() == first)
+        .min_by_key(|it| (is_overwritten(it), !is_proved(it)))?;
+    Some(Example {
+        write: missed.write.id(),
+        fate: match fate {
+            Fate::Diverged if !missed.was_returned => "no read returned it",
+            Fate::Lost if missed.is_overwritten => "missing until it was overwritten",
+            _ => word,
+        },
+        missed_at: missed.decisive_miss.completed_at()?,
+        misses: ids(&missed.misses).into_iter().collect(),
+        proof: ids(&missed.witnesses)
+            .into_iter()
+            .filter(|_| !is_proved(missed))
+            .collect(),
+    })
+}
 
-    fn first_wrong_read(&self, is_about_writes: bool) -> Option<WrongRead> {
-        let misses = self.missed.iter().filter(|_| is_about_writes);
-        let first = misses
-            .map(|missed| missed.misses[0])
-            .min_by_key(|read| read.completed_at());
-        let read = first.or(self.balance.as_ref().map(|balance| balance.read))?;
-        let near = self.history.operations().filter(|write| {
-            write.outcome() == Outcome::Info
-                && write.key() == read.key()
-                && write.invoked_at().0 + NEAR_NS >= read.invoked_at().0
-                && Some(write.invoked_at()) < read.completed_at()
-                && mutates(*write)
-        });
-        Some(WrongRead {
-            index: read.invoked_index(),
-            leader: self
-                .timeline
-                .leader_at(read.invoked_at())
-                .map(|it| it.node.clone()),
-            indeterminate: near.map(Operation::invoked_index).collect(),
-        })
-    }
+fn first_wrong_read(run: &Observations<'_>, is_about_writes: bool) -> Option<WrongRead> {
+    let misses = run.missed.iter().filter(|_| is_about_writes);
+    let first = misses
+        .map(|missed| missed.misses[0])
+        .min_by_key(|read| read.completed_at());
+    let read = first.or(run.balance.as_ref().map(|balance| balance.read))?;
+    let near = run.history.operations().filter(|write| {
+        write.outcome() == Outcome::Info
+            && write.key() == read.key()
+            && write.invoked_at().0 + NEAR_NS >= read.invoked_at().0
+            && Some(write.invoked_at()) < read.completed_at()
+            && mutates(*write)
+    });
+    Some(WrongRead {
+        index: read.invoked_index(),
+        leader: run
+            .timeline
+            .leader_at(read.invoked_at())
+            .map(|it| it.node.clone()),
+        indeterminate: near.map(Operation::invoked_index).collect(),
+    })
 }
 
 impl Diagnosis {
     pub(crate) fn of(failure: &Failure<'_>) -> Self {
-        failure.run.diagnosis(failure)
+        diagnosis(&failure.run, failure)
     }
 
     /// Adds what experiments have shown: that the failure needs the `needed` kinds of fault, and the loss of the files

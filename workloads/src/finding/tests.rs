@@ -124,34 +124,6 @@ fn known_bug_accepts_only_findings_with_its_faults_file_and_line() {
 }
 
 #[test]
-fn typed_and_released_words_are_compared_with_the_whole_line() {
-    let line = "thread 'main' panicked at src/raft.rs:907:5: can't apply entry 7 of a log that was cut off by one of \
-                the earlier leaders";
-    let finding = Death::of("", Some(line), None, false).finding("exit code 101");
-    for (bug, fits) in [
-        (&*finding.signature.to_string(), true),
-        (
-            "crash: panicked at can apply entry of log that was cut off by",
-            true,
-        ),
-        (
-            "crash: panicked at can apply entry of log that was cut off by hand",
-            false,
-        ),
-        ("crash: panicked at src/raft.rs", true),
-        ("crash: panicked at src/raft.rs:907", true),
-        ("crash: panicked at src/raft.rs:12", false),
-        ("crash: panicked at src/wal.rs:907", false),
-        ("crash at src/raft.rs", true),
-        ("crash at src/wal.rs: apply entry", false),
-    ] {
-        assert_eq!(finding.fits(&signature(bug)), fits, "{bug}");
-    }
-    let notes = unseen(&["crash: apply entry 8=why".parse().expect("valid")], &[finding]);
-    assert!(notes[0].ends_with("`8` as `*`"), "{notes:?}");
-}
-
-#[test]
 fn rule_signature_is_readable_and_fits_its_released_form() {
     let rule = Signature::new("invariant").with_message("3 of the accepted jobs never ran");
     assert_eq!(rule.to_string(), "invariant: N of the accepted jobs never ran");

@@ -5,8 +5,8 @@ use checker::history::{History, Nanos, Operation, Outcome};
 
 use super::incident::{Incident, is_write, last_write, node_of};
 use crate::analysis::{Conduct, Entry, Note};
-use crate::cluster::divergences;
 use crate::finding::IncidentKind;
+use crate::record::replicas::divergences;
 use crate::system::is_lost;
 
 pub(super) fn two_leaders(history: &History) -> Option<Incident> {

@@ -65,7 +65,7 @@ fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding
 }
 
 /// `status` names a death without a fatal line.
-fn of_death(death: &Death, status: &str) -> Finding {
+pub(crate) fn of_death(death: &Death, status: &str) -> Finding {
     let line = death.fatal.as_deref().unwrap_or(status);
     let message = line
         .split_once(PANICKED)
@@ -90,8 +90,35 @@ pub(crate) fn of_crash_state(signature: Signature, known: Option<String>) -> Fin
 }
 
 #[cfg(test)]
-impl Death {
-    pub(crate) fn finding(&self, status: &str) -> Finding {
-        of_death(self, status)
+mod tests {
+    use super::*;
+    use crate::finding::unseen;
+
+    #[test]
+    fn typed_and_released_words_are_compared_with_the_whole_line() {
+        let line = "thread 'main' panicked at src/raft.rs:907:5: can't apply entry 7 of a log that was cut off by one of \
+                the earlier leaders";
+        let finding = of_death(&Death::of("", Some(line), None, false), "exit code 101");
+        for (bug, fits) in [
+            (&*finding.signature.to_string(), true),
+            (
+                "crash: panicked at can apply entry of log that was cut off by",
+                true,
+            ),
+            (
+                "crash: panicked at can apply entry of log that was cut off by hand",
+                false,
+            ),
+            ("crash: panicked at src/raft.rs", true),
+            ("crash: panicked at src/raft.rs:907", true),
+            ("crash: panicked at src/raft.rs:12", false),
+            ("crash: panicked at src/wal.rs:907", false),
+            ("crash at src/raft.rs", true),
+            ("crash at src/wal.rs: apply entry", false),
+        ] {
+            assert_eq!(finding.fits(&bug.parse().expect(bug)), fits, "{bug}");
+        }
+        let notes = unseen(&["crash: apply entry 8=why".parse().expect("valid")], &[finding]);
+        assert!(notes[0].ends_with("`8` as `*`"), "{notes:?}");
     }
 }

@@ -521,8 +521,8 @@ mod tests {
         assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
     }
 
-    fn replica(applied: u64) -> crate::cluster::ReplicaState {
-        crate::cluster::ReplicaState {
+    fn replica(applied: u64) -> crate::record::replicas::ReplicaState {
+        crate::record::replicas::ReplicaState {
             node: "n1".into(),
             applied,
             hash: "a".into(),

@@ -15,7 +15,7 @@
 mod contradictions;
 mod controls;
 mod counterexample;
-mod crashes;
+pub(crate) mod crashes;
 mod doubts;
 mod exercise;
 pub(crate) mod failure;
@@ -53,10 +53,11 @@ pub(crate) use self::self_checks::{FATAL_LOG, is_about_io};
 use crate::analysis::metadata::RunMetadata;
 use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline};
 use crate::finding::{Blamed, Contrast, Finding, Signature};
+use crate::logs;
 use crate::record::results::Results;
+use crate::record::simulation;
 use crate::system::ProgramCommand;
 use crate::verdict::{Assessment, Doubt, DoubtKind};
-use crate::{logs, simulation};
 
 /// A stored run.
 pub(crate) struct Run<'a> {

@@ -4,6 +4,7 @@ pub(crate) mod digest;
 mod ending;
 mod exceptions;
 pub(crate) mod excerpt;
+pub(crate) mod exit_log;
 mod line;
 
 use std::fs::{self, File};
@@ -14,7 +15,7 @@ use checker::history::{History, Nanos};
 use nemesis::Record;
 
 use crate::analysis::{Conduct, Entry, Timeline};
-use crate::simulation;
+use crate::record::simulation;
 pub(crate) use digest::{LogDigest, Moments};
 pub(crate) use ending::{FAILURES, SURVIVED, log_ending};
 pub(crate) use excerpt::LogExcerpt;

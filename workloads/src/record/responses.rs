@@ -1,6 +1,8 @@
 //! `responses.jsonl`: the responses to a run's latest operations.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{BufRead, Write};
 
 use anyhow::Result;
@@ -9,7 +11,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::ring::Ring;
-use crate::client::Response;
 use crate::secrets::redact;
 
 pub(crate) const FILE: &str = "responses.jsonl";
@@ -23,6 +24,43 @@ struct Line {
     process: u64,
     invoked_ns: u64,
     response: Response,
+}
+
+tokio::task_local! {
+    static LAST: Cell<Option<Response>>;
+}
+
+/// What a node or a client program returned.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Response {
+    /// The status and the start of the body, or why there was no response.
+    pub(crate) text: String,
+    /// What classified it, such as `rule 1 of [operation.set]`.
+    pub(crate) rule: Option<String>,
+}
+
+impl Response {
+    /// Runs `requests`, and also returns the last response that a client got meanwhile in this task.
+    pub(crate) async fn during<T>(requests: impl Future<Output = T>) -> (T, Option<Self>) {
+        // The future of an operation is large, and each layer would hold a copy.
+        let requests = Box::pin(requests);
+        LAST.scope(Cell::new(None), async { (requests.await, LAST.with(Cell::take)) })
+            .await
+    }
+
+    /// Notes a response. Has no effect outside [`Response::during`].
+    pub(crate) fn note(text: String, rule: Option<String>) {
+        let _ = LAST.try_with(|last| last.set(Some(Self { text, rule })));
+    }
+}
+
+impl fmt::Display for Response {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "response: {}", self.text.trim_end())?;
+        self.rule
+            .iter()
+            .try_for_each(|rule| write!(f, "  (classified by {rule})"))
+    }
 }
 
 #[derive(Debug)]

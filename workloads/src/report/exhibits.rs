@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::counterexample::ProofOperation;
 use super::escape::Escaped;
 use super::log_leads::LogLead;
-use crate::client::Response;
 use crate::record::responses::Invoked;
+use crate::record::responses::Response;
 use crate::record::traffic::{DIAGRAM, FILE};
 
 #[derive(Debug, Default)]

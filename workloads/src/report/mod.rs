@@ -41,6 +41,7 @@ mod verdict;
 
 #[cfg(test)]
 mod browser;
+pub(crate) mod progress;
 #[cfg(test)]
 mod samples;
 #[cfg(test)]

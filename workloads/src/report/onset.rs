@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 
 use super::escape::{Escaped, shortened};
 use crate::logs::excerpt::{lines, stamp_in};
-use crate::simulation::{DISK_CALLS, Onset};
+use crate::record::simulation::{DISK_CALLS, Onset};
 
 /// The most lines that are shown of each file.
 const MOST_LINES: usize = 200;

@@ -17,13 +17,15 @@ use parking_lot::Mutex;
 use super::Run;
 use super::recording::Recording;
 use super::signals::Signals;
+use crate::cluster::binary::drivers;
+use crate::record::protos::ProtoDecoder;
 use crate::record::recorder::Recorder;
 use crate::record::redacted::write_report;
 use crate::record::responses;
 use crate::record::ring::Ring;
+use crate::record::simulation::log_zone;
 use crate::record::traffic::{self, Keep, Packet, Traffic};
 use crate::report::{Captured, Details, Exhibits, LogLead, ReportInput, Subject, diagram};
-use crate::simulation::log_zone;
 use crate::verdict::Validity;
 
 /// A recording in progress. Dropping it writes its files.
@@ -162,7 +164,9 @@ pub(super) fn exhibits(
         if traffic.packets.is_empty() {
             return Ok(Captured::Silence);
         }
-        let page = diagram::page(input, &subject, &exhibits, &traffic);
+        let start = |protos| ProtoDecoder::start(&drivers()?, protos);
+        let decoder = traffic.protos.as_deref().map(start).transpose();
+        let page = diagram::page(input, &subject, &exhibits, &traffic, decoder);
         write_report(&dir.join(traffic::DIAGRAM), page)?;
         anyhow::Ok(Captured::Drawn(traffic.coverage))
     };

@@ -12,11 +12,11 @@ use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::exit_log::ExitLog;
 use super::progress::Live;
 use crate::analysis::events::{DISK_FULL, LAST_CALLS};
 use crate::analysis::{DiskLoss, Note};
 use crate::cluster::Member;
+use crate::logs::exit_log::ExitLog;
 use crate::record::recorder::Recorder;
 use crate::secrets::redact;
 

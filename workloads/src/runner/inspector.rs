@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 use crate::record::recorder::Recorder;
-use crate::simulation::DISK_CALLS;
+use crate::record::simulation::DISK_CALLS;
 use crate::simulation::guest::{self, Extent};
 
 /// The simulated time that a command of `--exec` may take.

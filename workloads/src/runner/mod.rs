@@ -20,7 +20,6 @@ mod disk_capture;
 mod driver;
 mod events;
 mod exercise;
-pub(crate) mod exit_log;
 mod faults;
 mod file_limit;
 mod final_phase;

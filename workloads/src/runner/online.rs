@@ -12,9 +12,10 @@ use checker::history::{Event, Header};
 use checker::{CheckOptions, Monitor, Status};
 use tokio::sync::watch;
 
-use super::progress::{Live, nothing_found};
+use super::progress::Live;
 use crate::analysis::Violated;
 use crate::analysis::consistency::Consistency;
+use crate::report::progress::nothing_found;
 use crate::workload::is_checked_at_the_end;
 
 /// How long events are batched. Waking the checker for each one would cost the clients more than the checking does.

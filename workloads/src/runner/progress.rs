@@ -4,28 +4,16 @@ use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use checker::Monitor;
 use hdrhistogram::Histogram;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 
+use crate::report::progress::{Counts, NOT_JUDGED};
 use crate::simulation::guest;
 use crate::system::Outcome;
 
 /// How often plain lines are printed.
 const PLAIN_EVERY: Duration = Duration::from_secs(5);
-
-/// The status while the online checker has found no violation. It says how far the check has got, so that a
-/// lagging checker is not mistaken for a passing one.
-pub(crate) fn nothing_found(monitor: &Monitor) -> String {
-    match monitor.fine_until() {
-        Some(until) => format!("no violation up to {:.1} s", until.as_seconds()),
-        None => NOT_JUDGED.to_owned(),
-    }
-}
-
-/// The status before anything has been checked.
-pub(crate) const NOT_JUDGED: &str = "not checked yet";
 
 /// Counts of a run, fed by every worker.
 #[derive(Debug)]
@@ -36,27 +24,6 @@ pub(crate) struct Tally {
     info: AtomicU64,
     /// Latencies since the last display update, in microseconds.
     recent: Mutex<Histogram<u64>>,
-}
-
-/// A snapshot of the [`Tally`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
-    /// Operations that succeeded.
-    pub ok: u64,
-    /// Compare-and-sets that found another value.
-    pub mismatch: u64,
-    /// Operations that certainly had no effect.
-    pub fail: u64,
-    /// Operations with an unknown outcome.
-    pub info: u64,
-}
-
-impl Counts {
-    /// The number of completed operations.
-    #[must_use]
-    pub(crate) fn total(self) -> u64 {
-        self.ok + self.mismatch + self.fail + self.info
-    }
 }
 
 impl Default for Tally {

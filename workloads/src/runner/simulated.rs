@@ -13,7 +13,8 @@ use crate::cluster::binary::{Binary, client_program, drivers, sha256};
 use crate::config::{RunSpec, Settings};
 use crate::record::folder::RunDir;
 use crate::record::recorder::Recorder;
-use crate::simulation::{Guest, Inputs, Record, Simulation};
+use crate::record::simulation::Record;
+use crate::simulation::{Guest, Inputs, Simulation};
 use crate::system::System;
 
 pub(super) fn run(config: &Settings, options: &Simulation) -> Result<u8> {

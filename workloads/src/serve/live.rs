@@ -11,7 +11,7 @@ use nemesis::Record;
 use serde::Serialize;
 
 use crate::analysis::{Entry, FaultLog, Note};
-use crate::runner::progress::{Counts, NOT_JUDGED, nothing_found};
+use crate::report::progress::{Counts, NOT_JUDGED, nothing_found};
 
 /// The window for the rate and the latencies, in nanoseconds on the run's clock.
 const RECENT_NS: u64 = 5_000_000_000;

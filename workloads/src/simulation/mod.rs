@@ -15,19 +15,15 @@ pub(crate) mod idle;
 pub(crate) mod init;
 mod inputs;
 mod options;
-mod record;
 mod spin;
 mod writes;
 
 pub(crate) use boot::{Guest, kernel};
 pub(crate) use inputs::Inputs;
 pub(crate) use options::{Branch, Simulation, Stop};
-pub(crate) use record::{Divergence, Onset, Record, log_zone};
 
 /// The hidden command that is the guest's first process.
 pub(crate) const IN_GUEST: &str = "in-guest";
-/// The calls to a node's simulated disk, in its folder. Each line starts with its time in seconds.
-pub(crate) const DISK_CALLS: &str = "disk-calls.log";
 /// The nodes' folders after the command of `replay --exec`, in the run's folder.
 pub(crate) const AFTER_EXEC: &str = "after-exec";
 /// What to add to an error of a lab that lacks privileges.

@@ -131,7 +131,6 @@ impl Bug {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::DEFAULT_FAULTS;
     use crate::workload::Workload;
     use nemesis::plan::specs_named;
     use std::path::Path;
@@ -147,9 +146,6 @@ mod tests {
                     bug.name
                 );
             }
-        }
-        for name in DEFAULT_FAULTS {
-            assert!(specs_named(name).is_some(), "{name}");
         }
         assert!(BUGS.windows(2).all(|two| two[0].name < two[1].name), "in order");
     }

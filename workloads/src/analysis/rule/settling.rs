@@ -16,7 +16,6 @@ use super::edited::ops_of;
 use super::violations_of;
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
-use crate::simulation::guest;
 use crate::system::ProgramCommand;
 use crate::workload::OwnWorkload;
 
@@ -39,6 +38,7 @@ pub(crate) struct Settling {
     wait: Wait,
     /// The time before which work does not count as lost, because a timeout may still release it.
     least: Duration,
+    is_simulated: bool,
 }
 
 /// The stage of the wait for invariants that do not hold, without `settle`.
@@ -69,6 +69,7 @@ impl Settling {
         workload: &OwnWorkload,
         final_operations: &[Invocation],
         is_short: bool,
+        is_simulated: bool,
     ) -> Option<Self> {
         let only_reads = final_operations.iter().all(|it| workload.reads.contains(&it.f));
         let may_repeat = (workload.command.settle).map_or(only_reads, |limit| !limit.0.is_zero());
@@ -77,6 +78,7 @@ impl Settling {
             program: None,
             began: Instant::now(),
             least: Duration::ZERO,
+            is_simulated,
             wait: if is_short { Wait::Short } else { Wait::First },
         })
     }
@@ -94,8 +96,7 @@ impl Settling {
         let history = History::open(history, &Default::default()).ok()?;
         let rounds = Rounds::of(&history)?;
         // Delayed jobs keep finishing for as long as they were submitted. A guest can afford to wait for the last.
-        let start =
-            self.least + Duration::from_nanos(if guest::is_inside() { 2 * rounds.first.0 } else { 0 });
+        let start = self.least + Duration::from_nanos(if self.is_simulated { 2 * rounds.first.0 } else { 0 });
         // Reads that fail do not count as quiet, so there is a limit in any case.
         let longest =
             (self.command.settle).map_or(start + LONG_LIMIT + LONG_QUIET, |limit| limit.0.max(self.least));

@@ -10,7 +10,8 @@ use crate::campaign::{Executor, Results, forget};
 use crate::config::{RunSpec, Settings};
 use crate::record::folder::write_whole;
 use crate::record::results::Validity;
-use crate::simulation::{Branch, Divergence, Record};
+use crate::record::simulation::{Divergence, Record};
+use crate::simulation::Branch;
 use crate::verdict::absence::Recurrence;
 
 /// The most changed inputs that are named.

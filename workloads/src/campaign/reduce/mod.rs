@@ -30,7 +30,7 @@ use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::{runs_below, write_whole};
 use crate::record::origin::confirm_programs;
 use crate::record::owned;
-use crate::simulation::Onset;
+use crate::record::simulation::Onset;
 use crate::verdict::absence::{Rate, Recurrence, listed};
 use forecast::Forecast;
 use journal::{Trials, Tried};

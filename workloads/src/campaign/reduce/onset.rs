@@ -6,7 +6,8 @@ use anyhow::Result;
 
 use crate::campaign::Executor;
 use crate::campaign::experiment::{Exact, Sequel, Subject};
-use crate::simulation::{Branch, Onset};
+use crate::record::simulation::Onset;
+use crate::simulation::Branch;
 use crate::verdict::absence::Rate;
 
 /// How often the interval is halved.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
+use super::exploration;
 use super::{Found, Severity, runs};
 use crate::config::latest;
 use crate::record::redacted;
@@ -104,7 +105,7 @@ fn annotations(run: &Found) -> Vec<Annotation> {
             let mut lines = vec![it.effect.clone(), format!("cause: {}", it.cause)];
             lines.extend(it.code.iter().cloned());
             lines.extend(it.signature.iter().map(|it| format!("signature: {it}")));
-            lines.extend(crash.command_line());
+            lines.extend(exploration::command_line(&crash));
             let text = format!("{}\nreproduce with: workloads replay {folder}", lines.join("\n"));
             let grade = it.known.as_ref().map_or(grade, |_| Grade::KnownOnly);
             annotation(grade, format!("finding {number} in {}", crash.system), text)

@@ -34,12 +34,13 @@ use error_replies::unsafe_rules;
 use replication::Writes;
 pub(crate) use trial::trials;
 
+use crate::client::Client;
 use crate::client::exercise::Exerciser;
-use crate::client::{Client, Response};
 use crate::cluster::{Cluster, StartPlan};
 use crate::config::{Placement, duration, simulates_disk};
 use crate::generator::Invocation;
 use crate::record::folder::RunDir;
+use crate::record::responses::Response;
 use crate::simulation::guest;
 use crate::system::{
     CONSISTENCY_MODEL, CallTemplate, Clients, Method, Outcome, Step, System, is_read, reply_status,

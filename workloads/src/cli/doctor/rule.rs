@@ -16,6 +16,7 @@ use crate::client::Client;
 use crate::cluster::Member;
 use crate::generator::Invocation;
 use crate::record::recorder::Recorder;
+use crate::simulation::guest;
 use crate::system::{Outcome, System};
 use crate::workload::OwnWorkload;
 
@@ -69,7 +70,7 @@ impl RuleTrial {
         node: &Member,
     ) -> Option<Complaint> {
         Note::LoadOver { cut_short: None }.record(&self.recorder, "load-over");
-        let mut settling = Settling::of(&self.workload, reads, true).filter(|_| is_fresh);
+        let mut settling = Settling::of(&self.workload, reads, true, guest::is_inside()).filter(|_| is_fresh);
         loop {
             if settling.is_none() {
                 self.recorder.start_final_phase();

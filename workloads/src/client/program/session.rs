@@ -12,6 +12,7 @@ use super::{Message, Owner, Programs};
 use crate::client::operation::lost_outcome;
 use crate::client::{Leader, Lost, Standing, response};
 use crate::generator::Invocation;
+use crate::record::responses::Response;
 use crate::system::{Encoding, ErrorCode, Outcome, is_read};
 
 /// The shortest timeout of `ready`, `setup` and `leader`, which may have to connect first.
@@ -97,7 +98,7 @@ impl Session {
     ) -> Result<T, Lost> {
         let parse = |message: Message| {
             let text = serde_json::to_string(&message).unwrap_or_default();
-            response::note(quote(&text), Some("the client program".to_owned()));
+            Response::note(quote(&text), Some("the client program".to_owned()));
             parse(message)
         };
         let result = self.programs.exchange(self.owner, node, request, timeout, parse);

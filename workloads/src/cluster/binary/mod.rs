@@ -22,7 +22,7 @@ use anyhow::{Context, Result, bail};
 use nemesis::os::search_path::{find_file, path_folders};
 use sha2::{Digest, Sha256};
 
-use crate::client::ProtoDecoder;
+use crate::record::protos::ProtoDecoder;
 use crate::system::System;
 pub(crate) use cache::CACHE_LOCK;
 pub(crate) use client::client_program;

@@ -16,7 +16,7 @@ use crate::crash::command::constant_words;
 use crate::crash::subject::{Place, with_quote};
 use crate::crash::system::SystemSubject;
 use crate::crash::workload::{CheckFailure, Symptom, Violation};
-use crate::runner::exit_log::ExitLog;
+use crate::logs::exit_log::ExitLog;
 
 const NO_START: &str = "does not open";
 const POLL: Duration = Duration::from_millis(30);

@@ -20,8 +20,7 @@ use super::escape::{script_json, shortened};
 use super::exhibits::Exhibits;
 use super::shell::{STYLE, document, head};
 use super::subject::Subject;
-use crate::client::ProtoDecoder;
-use crate::cluster::binary::drivers;
+use crate::record::protos::ProtoDecoder;
 use crate::record::traffic::{Traffic, describe};
 use decode::{Budget, unframe};
 use messages::{Kind, Message, reassemble};
@@ -36,11 +35,13 @@ const PAGE_BYTES: usize = 12_000_000;
 /// What a message counts towards that besides its payload.
 const OVERHEAD: usize = 300;
 
+/// Draws the `traffic`. `decoder` is that of the .proto files which the capture names, or why it did not start.
 pub(crate) fn page(
     input: &ReportInput<'_>,
     subject: &Subject,
     exhibits: &Exhibits,
     traffic: &Traffic,
+    decoder: anyhow::Result<Option<ProtoDecoder>>,
 ) -> String {
     let all = reassemble(&traffic.packets);
     let anchors = Vec::from_iter(
@@ -49,7 +50,7 @@ pub(crate) fn page(
             .chain([subject.focus])
             .map(micros),
     );
-    let (mut protos, coverage) = match start_decoder(traffic) {
+    let (mut protos, coverage) = match decoder {
         Ok(protos) => (protos, traffic.coverage.clone()),
         Err(error) => (
             None,
@@ -109,12 +110,6 @@ pub(crate) fn page(
 
 fn micros(at: Nanos) -> u64 {
     at.0 / 1000
-}
-
-/// A decoder for the .proto files that the capture names, if it names any.
-fn start_decoder(traffic: &Traffic) -> anyhow::Result<Option<ProtoDecoder>> {
-    let start = |protos| ProtoDecoder::start(&drivers()?, protos);
-    traffic.protos.as_deref().map(start).transpose()
 }
 
 /// What the page holds of one message.

@@ -153,7 +153,13 @@ fn diagram_opens_at_the_write_folds_searches_and_keeps_payloads_inert() {
     let path = kept("diagram-samples").join("messages.html");
     std::fs::write(
         &path,
-        page(&sample.input(), &subject, &Exhibits::default(), &traffic),
+        page(
+            &sample.input(),
+            &subject,
+            &Exhibits::default(),
+            &traffic,
+            Ok(None),
+        ),
     )
     .expect("written");
 

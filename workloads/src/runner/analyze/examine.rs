@@ -76,7 +76,7 @@ fn explain<'a>(checked: &'a Checked<'a>, judgement: &Judgement<'_>) -> Result<Ex
         let not_tested = history.header().other.get(NOT_TESTED);
         notes.extend(not_tested.and_then(|note| Some(note.as_str()?.to_owned())));
     }
-    if let Some(simulation) = simulation::Record::read(dir)? {
+    if let Some(simulation) = crate::record::simulation::Record::read(dir)? {
         notes.push(simulation.note(!findings.is_empty()));
         details.onset = (simulation.onset).map(|it| OnsetDetails::read(it, dir, history.header()));
         metadata.again = simulation.again;

@@ -32,19 +32,21 @@ pub(super) const OUTPUTS: [&str; 5] = [
     "summary.md",
 ];
 
-impl Violation {
-    fn of(analysis: &Analysis, conduct: &Conduct, diagnosis: Option<&Diagnosis>) -> Option<Self> {
-        let (_, at) = violation(analysis)?;
-        let mut earlier = conduct.faults.iter().filter(|fault| fault.from_ns <= at.0);
-        let blamed = diagnosis.and_then(|diagnosis| diagnosis.fault.as_ref());
-        let blamed = blamed.and_then(|blamed| earlier.clone().find(|fault| fault.from_ns == blamed.from_ns));
-        let fault = blamed.or_else(|| earlier.next_back());
-        Some(Self {
-            at_s: at.as_seconds(),
-            fault: fault.map(|fault| fault.description.clone()),
-            since_fault_s: fault.map(|fault| Nanos(at.0 - fault.from_ns).as_seconds()),
-        })
-    }
+fn first_violation(
+    analysis: &Analysis,
+    conduct: &Conduct,
+    diagnosis: Option<&Diagnosis>,
+) -> Option<Violation> {
+    let (_, at) = violation(analysis)?;
+    let mut earlier = conduct.faults.iter().filter(|fault| fault.from_ns <= at.0);
+    let blamed = diagnosis.and_then(|diagnosis| diagnosis.fault.as_ref());
+    let blamed = blamed.and_then(|blamed| earlier.clone().find(|fault| fault.from_ns == blamed.from_ns));
+    let fault = blamed.or_else(|| earlier.next_back());
+    Some(Violation {
+        at_s: at.as_seconds(),
+        fault: fault.map(|fault| fault.description.clone()),
+        since_fault_s: fault.map(|fault| Nanos(at.0 - fault.from_ns).as_seconds()),
+    })
 }
 
 /// Writes `results.json` and the reports.
@@ -83,7 +85,7 @@ pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined<'_>, 
         notes,
         violation: checked
             .analysis()
-            .and_then(|it| Violation::of(it, conduct, details.diagnosis.as_ref())),
+            .and_then(|it| first_violation(it, conduct, details.diagnosis.as_ref())),
         cause: input.run.cause.clone(),
         diagnosis: details.diagnosis.as_ref(),
         analysis: checked.check(),

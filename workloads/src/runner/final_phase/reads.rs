@@ -20,6 +20,7 @@ use crate::runner::catch_up::CatchUp;
 use crate::runner::pacing::Pacing;
 use crate::runner::workers::Workers;
 use crate::runner::{BRIEF, FINAL_READS, READ_AGAIN, Run, convergence};
+use crate::simulation::guest;
 use crate::workload::{BROKER, Drain};
 
 /// The longest that final reads wait for a system to recover.
@@ -138,8 +139,8 @@ impl Run<'_> {
             stop,
             unread: 0,
         };
-        let settling =
-            (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0), self.config.short_wait));
+        let settling = (self.config.own.as_ref())
+            .and_then(|own| Settling::of(own, &last(0), self.config.short_wait, guest::is_inside()));
         let settling = settling.map(|it| it.outlasting(self.config.system.defaults.beyond_timeouts()));
         if settling.is_none() {
             recorder.start_final_phase();

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 
 use super::system::PortableSystem;
 use super::usage::{LARGE, Usage, environment_of, requirements};
+use crate::cli::ci::exploration;
 use crate::cli::ci::{Found, Severity, indented};
 use crate::finding::Finding;
 use crate::record::folder::folders;
@@ -129,7 +130,10 @@ impl Contents {
             ("issue.md", contents.issue(run)),
         ];
         if let Some(crash) = &run.crash {
-            written.extend([("summary.md", crash.markdown()), ("junit.xml", crash.junit())]);
+            written.extend([
+                ("summary.md", exploration::summary(&crash)),
+                ("junit.xml", exploration::junit(&crash)),
+            ]);
         }
         for (name, text) in written {
             contents

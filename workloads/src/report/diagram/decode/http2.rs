@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::{Contents, LARGEST, Part, Step, StreamId, reverse};
-use crate::client::CallSide;
+use crate::record::protos::CallSide;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEADER_LENGTH: usize = 9;

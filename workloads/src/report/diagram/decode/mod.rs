@@ -20,7 +20,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use flate2::read::GzDecoder;
 
 use super::messages::{Kind, Message};
-use crate::client::{CallSide, ProtoDecoder};
+use crate::record::protos::{CallSide, ProtoDecoder};
 use http1::Http1;
 use http2::{Calls, Http2};
 

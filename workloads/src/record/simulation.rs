@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::record::folder::write_whole;
 
 const FILE: &str = "simulation.json";
+/// The calls to a node's simulated disk, in its folder. Each line starts with its time in seconds.
+pub(crate) const DISK_CALLS: &str = "disk-calls.log";
 /// Files that programs read unasked, and that differ between machines with the same programs.
 const GROUPS: [(&str, &[&str]); 2] = [
     ("the time zone files", &["/zoneinfo", "/tzdb.dat"]),

@@ -65,7 +65,7 @@ impl ExitLog {
     }
 
     /// What a node has logged since it was asked to stop, when its log had `size` bytes.
-    pub(super) fn of_shutdown(log: &Path, size: u64) -> ShutdownLog {
+    pub(crate) fn of_shutdown(log: &Path, size: u64) -> ShutdownLog {
         match Self::read_from(log, size) {
             Some(log) if log.has_aborted => ShutdownLog::Abort,
             Some(log) if log.has_panicked(None) => ShutdownLog::Panic,
@@ -113,7 +113,7 @@ impl ExitLog {
     }
 
     /// Whether the process died of a panic. A wrapper script may have replaced its `status`.
-    pub(super) fn has_panicked(&self, status: Option<EndStatus>) -> bool {
+    pub(crate) fn has_panicked(&self, status: Option<EndStatus>) -> bool {
         self.has_aborted
             || status != Some(EndStatus::Exited(0)) && self.reason.as_deref().is_some_and(is_panic)
     }
@@ -123,7 +123,7 @@ impl ExitLog {
         Self::of(&log_ending(&self.text, status, self.is_stale))
     }
 
-    pub(super) fn death(&self, status: Option<EndStatus>) -> Death {
+    pub(crate) fn death(&self, status: Option<EndStatus>) -> Death {
         let ending = self.ending(status);
         let death = ending.as_ref().map(|it| it.cause(status)).unwrap_or_default();
         // Other threads go on logging after a panic, so it may lie before the ending. It counts unless the status or a
@@ -171,7 +171,7 @@ impl ExitLog {
     }
 
     /// Like [`Self::quote`], but agrees with the signature on which line was fatal.
-    pub(super) fn quote_for(&self, status: Option<EndStatus>) -> String {
+    pub(crate) fn quote_for(&self, status: Option<EndStatus>) -> String {
         self.quote_of(self.death(status).fatal.as_deref())
     }
 
@@ -229,6 +229,7 @@ fn is_killed(status: Option<EndStatus>) -> bool {
 mod tests {
     use super::*;
     use crate::finding::Finding;
+    use crate::judge::crashes::of_death;
 
     fn after_restart(text: &str) -> ExitLog {
         ExitLog::of(&format!(
@@ -304,10 +305,13 @@ mod tests {
         ] {
             let death =
                 after_restart(&format!("ERROR client hung up\n{text}")).death(Some(EndStatus::Exited(2)));
-            assert_eq!(death.finding("exit code 2").signature.to_string(), signature);
+            assert_eq!(of_death(&death, "exit code 2").signature.to_string(), signature);
         }
         let death = after_restart("ERROR client hung up").death(Some(EndStatus::Signaled(11)));
-        assert_eq!(death.finding("SIGSEGV").signature.to_string(), "crash: SIGSEGV");
+        assert_eq!(
+            of_death(&death, "SIGSEGV").signature.to_string(),
+            "crash: SIGSEGV"
+        );
     }
 
     #[test]
@@ -433,7 +437,7 @@ mod tests {
             ("served a request", "crash: status"),
         ] {
             let death = after_restart(text).death(Some(EndStatus::Signaled(6)));
-            assert_eq!(death.finding("status").signature.to_string(), signature);
+            assert_eq!(of_death(&death, "status").signature.to_string(), signature);
         }
     }
 
@@ -543,7 +547,7 @@ mod tests {
                 ..after_restart(&format!("{caught}{more}"))
             };
             assert_eq!(
-                log.death(Some(status)).finding("status").signature.to_string(),
+                of_death(&log.death(Some(status)), "status").signature.to_string(),
                 signature
             );
         }
@@ -563,7 +567,11 @@ mod tests {
     fn assert_signature(text: &str, code: i32, signature: &str) {
         let (log, status) = (after_restart(text), Some(EndStatus::Exited(code)));
         let death = log.death(status);
-        assert_eq!(death.finding("status").signature.to_string(), signature, "{text}");
+        assert_eq!(
+            of_death(&death, "status").signature.to_string(),
+            signature,
+            "{text}"
+        );
         let quote = log.quote_for(status);
         let first = quote.split(EARLIER_ERROR).next().expect("a part");
         assert!(first.contains(&death.fatal.unwrap_or_default()), "{quote}");
@@ -663,7 +671,7 @@ mod tests {
             ("checksum mismatch", 3, "crash: checksum mismatch"),
         ] {
             let death = after_restart(&format!("{trace}{more}")).death(Some(EndStatus::Exited(code)));
-            assert_eq!(death.finding("status").signature.to_string(), signature);
+            assert_eq!(of_death(&death, "status").signature.to_string(), signature);
         }
     }
 
@@ -692,7 +700,7 @@ mod tests {
     fn fits(text: &str, status: EndStatus, bug: &str) -> bool {
         let recorded = serde_json::json!(after_restart(text).death(Some(status)));
         let death: Death = serde_json::from_value(recorded).expect("a death");
-        death.finding("status").fits(&bug.parse().expect("a signature"))
+        of_death(&death, "status").fits(&bug.parse().expect("a signature"))
     }
 
     #[test]
