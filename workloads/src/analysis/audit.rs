@@ -18,12 +18,12 @@ pub(crate) struct Audit {
     /// How many nodes had to serve or redirect each function.
     pub(crate) widths: BTreeMap<String, usize>,
     /// Empty if the store passed.
-    pub(crate) failures: Vec<Failure>,
+    pub(crate) failures: Vec<FailingRequest>,
 }
 
 /// A request that still failed when its audit ended.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Failure {
+pub(crate) struct FailingRequest {
     pub(crate) function: String,
     pub(crate) writes: bool,
     pub(crate) key: Option<String>,

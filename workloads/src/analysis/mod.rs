@@ -30,7 +30,7 @@ pub(crate) mod timeline;
 pub(crate) mod versions;
 
 pub(crate) use crate::record::results::{AnomalyRecord, Cause};
-pub(crate) use audit::{Audit, Failure, Reply, error_kind};
+pub(crate) use audit::{Audit, FailingRequest, Reply, error_kind};
 pub(crate) use availability::Availability;
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED};
 pub(crate) use disk_loss::DiskLoss;

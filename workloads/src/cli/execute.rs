@@ -27,14 +27,14 @@ use crate::{runner, secrets, serve};
 const QUIET: &str = "warn,fuser=off";
 
 /// Why a command failed.
-enum Failure {
+enum CommandError {
     /// Bad arguments or input.
     Input(anyhow::Error),
     /// The harness failed.
     Harness(anyhow::Error),
 }
 
-impl Failure {
+impl CommandError {
     /// The failure of a command that starts clusters. A Kubernetes cluster that cannot be used is bad input.
     fn of_run(error: anyhow::Error) -> Self {
         if error.is::<PodsError>() {
@@ -69,7 +69,7 @@ pub fn main() -> ExitCode {
     nemesis::os::out::set_filter(secrets::redact_message);
     let outcome = match Command::parse(std::env::args_os()) {
         Ok(command) => execute(command),
-        Err(error) if error.use_stderr() => Err(Failure::Input(anyhow::anyhow!(one_line(&error)))),
+        Err(error) if error.use_stderr() => Err(CommandError::Input(anyhow::anyhow!(one_line(&error)))),
         Err(help) => {
             // Only subcommands get the short help, because the top-level help is short already.
             let names_command = std::env::args_os().count() > 2;
@@ -91,7 +91,7 @@ pub fn main() -> ExitCode {
     }))
 }
 
-fn execute(command: Command) -> Result<u8, Failure> {
+fn execute(command: Command) -> Result<u8, CommandError> {
     use Failure::{Harness, Input};
 
     // In a pod, the standard streams belong to the process that is attached.
@@ -107,13 +107,17 @@ fn execute(command: Command) -> Result<u8, Failure> {
             store: args.store,
             ..RunSpec::receive().map_err(Input)?
         })?),
-        Command::Hunt(Parsed(flags)) => flags.configure().map_err(Input)?.run().map_err(Failure::of_run),
+        Command::Hunt(Parsed(flags)) => flags
+            .configure()
+            .map_err(Input)?
+            .run()
+            .map_err(CommandError::of_run),
         Command::Soak { flags: args, jobs } => {
-            soak::repeat(configure(&args.many.run)?, &args, jobs).map_err(Failure::of_run)
+            soak::repeat(configure(&args.many.run)?, &args, jobs).map_err(CommandError::of_run)
         }
         Command::Matrix { flags: args, jobs } => {
             let matrix = Matrix::new(&args).map_err(Input)?;
-            matrix.run(&args, jobs).map_err(Failure::of_run)
+            matrix.run(&args, jobs).map_err(CommandError::of_run)
         }
         Command::Crash(args) => Crash::new(args).map_err(Input)?.run().map_err(Harness),
         Command::Reduce {
@@ -167,29 +171,29 @@ fn print(text: String) -> u8 {
     0
 }
 
-fn find(system: &str) -> Result<System, Failure> {
-    System::find(system).map_err(|error| Failure::Input(error.into()))
+fn find(system: &str) -> Result<System, CommandError> {
+    System::find(system).map_err(|error| CommandError::Input(error.into()))
 }
 
-fn configure(spec: &RunSpec) -> Result<Settings, Failure> {
-    Settings::new(spec).map_err(Failure::Input)
+fn configure(spec: &RunSpec) -> Result<Settings, CommandError> {
+    Settings::new(spec).map_err(CommandError::Input)
 }
 
-fn run(mut config: Settings) -> Result<u8, Failure> {
+fn run(mut config: Settings) -> Result<u8, CommandError> {
     // The stored spec, and the command that repeats the run, do not skip the control.
     let skips_control = std::mem::take(&mut config.no_control);
-    runner::control::run(&config, skips_control).map_err(Failure::of_run)
+    runner::control::run(&config, skips_control).map_err(CommandError::of_run)
 }
 
 /// Performs the run of a pod. Returns only if the launcher's order cannot be read.
 pub(super) fn in_pod() -> anyhow::Result<()> {
-    in_pod::serve(|config| run(config).map(drop).map_err(Failure::into_error))
+    in_pod::serve(|config| run(config).map(drop).map_err(CommandError::into_error))
 }
 
-fn examine(DoctorFlags { args, placement }: &DoctorFlags) -> Result<u8, Failure> {
+fn examine(DoctorFlags { args, placement }: &DoctorFlags) -> Result<u8, CommandError> {
     let system = find(args.system())?;
     if !args.check {
-        placement.spec_alone(&system).map_err(Failure::Input)?;
+        placement.spec_alone(&system).map_err(CommandError::Input)?;
     }
-    doctor::examine_system(args, &system, placement).map_err(Failure::Harness)
+    doctor::examine_system(args, &system, placement).map_err(CommandError::Harness)
 }

@@ -24,7 +24,7 @@ const COMPARED_CALLS: usize = 50;
 const OTHER_SITES: usize = 3;
 
 /// The crash states within one `FailureGroup` that lose the same calls and fail with the same symptom.
-pub(super) struct Failure {
+pub(super) struct FailingStates {
     pub(super) cause: Cause,
     pub(super) violation: Violation,
     pub(super) after: Duration,
@@ -43,7 +43,7 @@ pub(super) struct FailureGroup {
     /// The number of failing states.
     pub(super) states: u64,
     /// The failing states, grouped by lost calls and symptom. They are kept until their call sites are known.
-    pub(super) failures: BTreeMap<(Vec<usize>, Symptom), Failure>,
+    pub(super) failures: BTreeMap<(Vec<usize>, Symptom), FailingStates>,
     /// One lost call for each of the group's call sites.
     pub(super) lost_calls: BTreeSet<usize>,
     /// The number of failing states whose call site is unknown, if other states of the group have a known call site.
@@ -164,7 +164,7 @@ impl FailureGroup {
     /// Counts one more failing state.
     pub(super) fn add(&mut self, cause: Cause, violation: Violation, after: Duration) {
         let key = (cause.lost_calls(), violation.symptom);
-        let first = Failure {
+        let first = FailingStates {
             cause,
             violation,
             after,

@@ -67,7 +67,7 @@ use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
 use explore::{Explored, Explorer, LOG_LINES, Plan};
 pub(crate) use findings::is_same_bug;
-use findings::{Failure, FailureGroup};
+use findings::{FailingStates, FailureGroup};
 use names::RandomNames;
 use points::Points;
 pub(crate) use results::{FindingResult, RESULTS, Summary, Verdict, findings};
@@ -389,7 +389,7 @@ impl Crash {
             let points = sites::unchecked(timeline, &plan.points.order, &explored.points, sites_of);
             self.check_call_sites(plan, points, explored, (dir, handle))?;
         }
-        let mut confirm = |failure: &Failure| {
+        let mut confirm = |failure: &FailingStates| {
             let group = on_thread(|| self.confirm(failure, timeline, (dir, handle)))?;
             explored
                 .unconfirmed
@@ -465,7 +465,7 @@ impl Crash {
     /// Tests a failure again in a new process. If it recurs, returns a new group with this failure as its example.
     fn confirm(
         &self,
-        failure: &Failure,
+        failure: &FailingStates,
         timeline: &Timeline<'_>,
         (dir, handle): Place<'_>,
     ) -> Result<Option<FailureGroup>> {

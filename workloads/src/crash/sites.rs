@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::cause::Cause;
-use super::findings::{Failure, FailureGroup, is_known_by_site, listed, require_listed};
+use super::findings::{FailingStates, FailureGroup, is_known_by_site, listed, require_listed};
 use super::points::kind;
 use super::stacks::CallSite;
 use super::timeline::Timeline;
@@ -53,7 +53,7 @@ pub(super) fn unchecked(
 /// of callers) to an example of a lost call.
 #[derive(Default)]
 struct Part {
-    failures: Vec<Failure>,
+    failures: Vec<FailingStates>,
     calls: BTreeMap<String, usize>,
 }
 
@@ -65,7 +65,7 @@ pub(super) fn split(
     mut group: FailureGroup,
     known: &[KnownBug],
     sites_of: impl Fn(usize) -> Vec<CallSite>,
-    mut confirm: impl FnMut(&Failure) -> Result<Option<FailureGroup>>,
+    mut confirm: impl FnMut(&FailingStates) -> Result<Option<FailureGroup>>,
 ) -> Result<Vec<FailureGroup>> {
     let (mut parts, mut unlocated) = (BTreeMap::<_, Part>::new(), Vec::new());
     let accepted = listed(&group.known);
@@ -220,7 +220,7 @@ mod tests {
                 origin: line.to_owned(),
             }))
         };
-        let confirm = |it: &Failure| Ok(Some(group_of(it.cause.point)));
+        let confirm = |it: &FailingStates| Ok(Some(group_of(it.cause.point)));
         (
             merged(split(group, &known, sites_of, confirm).expect("no test fails")),
             known,

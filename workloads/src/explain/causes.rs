@@ -10,7 +10,7 @@ use crate::analysis::disk_loss::{FileLoss, LossKind};
 use crate::analysis::disk_losses;
 use crate::analysis::fates::Fate;
 use crate::finding::{fault_kind, file_pattern, includes};
-use crate::judge::failure::Failure;
+use crate::judge::failure::Breakage;
 use crate::judge::failure::Symptom::*;
 
 /// The most lost files that are named.
@@ -40,7 +40,7 @@ impl DecisiveFile {
 
 /// The cause, if the `needed` kinds of fault all point to one, and the losses of the files with the pattern `file`.
 pub(super) fn shown(
-    failure: &Failure<'_>,
+    failure: &Breakage<'_>,
     needed: &BTreeSet<String>,
     file: Option<&str>,
 ) -> (Option<Candidate>, Vec<DecisiveFile>) {
@@ -68,7 +68,7 @@ pub(super) fn shown(
 }
 
 /// What each node lost in its last power failure before the failure.
-fn losses(failure: &Failure<'_>) -> Vec<DecisiveFile> {
+fn losses(failure: &Breakage<'_>) -> Vec<DecisiveFile> {
     let earlier = disk_losses(failure.run.history)
         .into_iter()
         .filter(|(at, _)| *at <= failure.scope.to);
@@ -99,7 +99,7 @@ fn cause_of_loss(file: &DecisiveFile, has_lost_writes: bool) -> CauseKind {
 }
 
 /// The possible causes, given that the failure needs a fault of this `kind` and does not occur with a weaker one.
-fn causes(failure: &Failure<'_>, kind: &str, files: &[DecisiveFile]) -> Vec<CauseKind> {
+fn causes(failure: &Breakage<'_>, kind: &str, files: &[DecisiveFile]) -> Vec<CauseKind> {
     use CauseKind::*;
     let (run, scope) = (&failure.run, &failure.scope);
     let [old, new] = [scope.from, scope.to].map(|at| run.timeline.leader_at(at).map(|it| &it.node));

@@ -23,7 +23,7 @@ use crate::analysis::fates::{Fate, MissedWrite};
 use crate::analysis::operations::{describe, mutates};
 use crate::analysis::{Cause, FaultRecord, count};
 use crate::finding::fault_kind;
-use crate::judge::failure::{Failure, Observations, Symptom, is_acknowledged_write};
+use crate::judge::failure::{Breakage, Observations, Symptom, is_acknowledged_write};
 
 /// How long before the first wrong read an indeterminate write counts as related to it, in nanoseconds.
 const NEAR_NS: u64 = 5_000_000_000;
@@ -142,7 +142,7 @@ fn noun(run: &Observations<'_>) -> &'static str {
     }
 }
 
-fn diagnosis(run: &Observations<'_>, main: &Failure<'_>) -> Diagnosis {
+fn diagnosis(run: &Observations<'_>, main: &Breakage<'_>) -> Diagnosis {
     use Symptom::*;
     let (symptom, scope, real_time) = (main.symptom, &main.scope, run.real_time);
     // A dequeue changes its queue, but is never counted as lost.
@@ -199,7 +199,7 @@ fn diagnosis(run: &Observations<'_>, main: &Failure<'_>) -> Diagnosis {
     diagnosis
 }
 
-fn example(run: &Observations<'_>, main: &Failure<'_>) -> Option<Example> {
+fn example(run: &Observations<'_>, main: &Breakage<'_>) -> Option<Example> {
     let (fate, word) = match main.symptom {
         Symptom::Lost => (Fate::Lost, "lost"),
         Symptom::Diverged => (Fate::Diverged, "only some nodes kept it"),
@@ -269,7 +269,7 @@ fn first_wrong_read(run: &Observations<'_>, is_about_writes: bool) -> Option<Wro
 }
 
 impl Diagnosis {
-    pub(crate) fn of(failure: &Failure<'_>) -> Self {
+    pub(crate) fn of(failure: &Breakage<'_>) -> Self {
         diagnosis(&failure.run, failure)
     }
 
@@ -277,7 +277,7 @@ impl Diagnosis {
     /// with the pattern `file`. They show a cause only if the failure recurs `without_others`.
     pub(crate) fn add_experiments(
         &mut self,
-        failure: &Failure<'_>,
+        failure: &Breakage<'_>,
         (needed, file): (&BTreeSet<String>, Option<&str>),
         without_others: bool,
     ) {
@@ -312,7 +312,7 @@ impl Diagnosis {
 
     /// `truncation` describes an interrupted write that may explain the wrong read. The signature does not depend on
     /// it, so that known bugs keep matching.
-    fn add_hint(&mut self, main: &Failure<'_>, truncation: Option<String>) {
+    fn add_hint(&mut self, main: &Breakage<'_>, truncation: Option<String>) {
         let advice = "check whether the store accepts an incomplete request";
         self.hint = match truncation {
             Some(fact) if matches!(main.symptom, Symptom::FailedButApplied | Symptom::Garbage) => {

@@ -43,7 +43,7 @@ impl Run {
     fn with_failure<T>(
         &mut self,
         more: Option<&str>,
-        examine: impl FnOnce(&Failure<'_>, &checker::Analysis) -> T,
+        examine: impl FnOnce(&Breakage<'_>, &checker::Analysis) -> T,
     ) -> Option<T> {
         let history = self.history();
         let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
@@ -62,7 +62,7 @@ impl Run {
             sentence: String::new(),
         }));
         let timeline = Timeline::of(&history, &conduct);
-        let failure = Failure::of(&history, Some(&analysis.verdict), &conduct, &timeline, &findings)?;
+        let failure = Breakage::of(&history, Some(&analysis.verdict), &conduct, &timeline, &findings)?;
         Some(examine(&failure, &analysis))
     }
 
@@ -92,7 +92,7 @@ fn reduced(diagnosed: &Diagnosed, needed: &[&str], file: Option<&str>) -> Diagno
         diagnosed.diagnosis.clone(),
         needed.iter().map(|&kind| kind.to_owned()).collect(),
     );
-    let add = |failure: &Failure<'_>, _: &_| diagnosis.add_experiments(failure, (&needed, file), true);
+    let add = |failure: &Breakage<'_>, _: &_| diagnosis.add_experiments(failure, (&needed, file), true);
     diagnosed.run.clone().with_failure(diagnosed.more, add);
     diagnosis
 }
@@ -223,7 +223,7 @@ fn failed_start_follows_the_fault_that_stopped_its_node() {
     assert_eq!(nearest_faults(run.get(2500, "n1", "k", 1)), ["kill"]);
 }
 
-fn first_finding(failure: &Failure<'_>, analysis: &checker::Analysis) -> Finding {
+fn first_finding(failure: &Breakage<'_>, analysis: &checker::Analysis) -> Finding {
     let (history, conduct) = (failure.run.history, failure.run.conduct);
     let (incidents, _) = incidents(
         history,

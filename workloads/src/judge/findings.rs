@@ -9,7 +9,7 @@ use checker::program::{Violation, message, rejection, violations};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 use nemesis::Record;
 
-use super::failure::{Failure, anomaly_name};
+use super::failure::{Breakage, anomaly_name};
 use super::incident::Incident;
 use super::wrong_reads::{Wrong, wrong_reads};
 use crate::analysis::DiskLoss;
@@ -41,7 +41,7 @@ pub(crate) struct CheckedRun<'a> {
     pub(crate) incidents: &'a [Incident],
     /// Whether a violation was proved on one key, after the check of the whole history gave up.
     pub(crate) has_proved_part: bool,
-    pub(crate) failure: &'a Failure<'a>,
+    pub(crate) failure: &'a Breakage<'a>,
     pub(crate) known: &'a [KnownBug],
     pub(crate) options: CheckOptions,
     /// The program of a user's own workload.
@@ -129,7 +129,7 @@ impl FindingCollector<'_> {
     }
 
     /// Returns whether the violation is known. The anomalies in `alike` cannot be told apart.
-    fn add_violation(&mut self, found: &Counterexample, failure: &Failure<'_>, alike: &[&str]) -> bool {
+    fn add_violation(&mut self, found: &Counterexample, failure: &Breakage<'_>, alike: &[&str]) -> bool {
         let mut finding = Finding::new(failure.signature.clone());
         finding.may_be.clone_from(&failure.may_be);
         // If a cas succeeded although it expected an outdated value, either the system missed the newer write, or it
@@ -291,7 +291,7 @@ impl FindingCollector<'_> {
                 Verdict::Illegal(found) => {
                     let is_known = self.add_violation(
                         found,
-                        &Failure::of(
+                        &Breakage::of(
                             &part,
                             Some(&analysis.verdict),
                             run.conduct,

@@ -43,7 +43,7 @@ use self::counterexample::ModelCheck;
 pub(crate) use self::counterexample::{NOT_CHECKED, gave_up, undecided, violation};
 pub(crate) use self::crashes::of_crash_state;
 pub(crate) use self::exercise::{DumpCheck, Exercised};
-use self::failure::Failure;
+use self::failure::Breakage;
 pub(crate) use self::findings::may_be_known;
 use self::findings::{CheckedRun, PROVED_PART};
 pub(crate) use self::incident::Incident;
@@ -99,7 +99,7 @@ pub(crate) struct Judgement<'a> {
     /// The `incidents`, and a violation that was proved on one key only.
     pub(crate) anomalies: Vec<AnomalyRecord>,
     /// Set if the run shows a bug.
-    pub(crate) failure: Option<Failure<'a>>,
+    pub(crate) failure: Option<Breakage<'a>>,
     /// The finding as `reduce` has left it, if that is the run's first.
     pub(crate) reduced: Option<Signature>,
     pub(crate) notes: Vec<String>,
@@ -144,7 +144,7 @@ impl Checked<'_> {
             self.review_model(model, conduct, &mut judgement)?;
         }
         let verdict = self.analysis().map(|it| &it.verdict);
-        if let Some(failure) = Failure::of(history, verdict, conduct, timeline, &judgement.anomalies) {
+        if let Some(failure) = Breakage::of(history, verdict, conduct, timeline, &judgement.anomalies) {
             self.add_findings(&failure, &mut judgement);
             judgement.failure = Some(failure);
             self.control_addresses(&mut judgement);
@@ -222,7 +222,7 @@ impl Checked<'_> {
         }
     }
 
-    fn add_findings(&self, failure: &Failure<'_>, judgement: &mut Judgement<'_>) {
+    fn add_findings(&self, failure: &Breakage<'_>, judgement: &mut Judgement<'_>) {
         let is_interrupted = self.model.as_ref().is_some_and(|it| it.interrupted.is_some());
         let run = CheckedRun {
             history: self.run.history,

@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 use crate::analysis::{Availability, Cause, Conduct, Coverage};
 use crate::explain::Diagnosis;
 use crate::finding::Signature;
-use crate::judge::failure::{Failure, anomaly_name};
+use crate::judge::failure::{Breakage, anomaly_name};
 use crate::judge::{Baseline, incidents};
 use crate::verdict::{Assessment, DoubtKind};
 
@@ -498,7 +498,7 @@ impl Details {
         let diagnose = |it: &Analysis| {
             let conduct = Conduct::of(history);
             let timeline = crate::analysis::Timeline::of(history, &conduct);
-            let failure = Failure::of(history, Some(&it.verdict), &conduct, &timeline, &run.anomalies)?;
+            let failure = Breakage::of(history, Some(&it.verdict), &conduct, &timeline, &run.anomalies)?;
             Some(Diagnosis::of(&failure))
         };
         let last_log_line = |name: &str| {

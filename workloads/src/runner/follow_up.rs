@@ -10,14 +10,14 @@ use nemesis::plan::FaultStep;
 use crate::config::command_on;
 use crate::explain::Diagnosis;
 use crate::finding::{Control, Finding, KnownBug, Signature, fault_kind, principal, unseen_in_run};
-use crate::judge::failure::Failure;
+use crate::judge::failure::Breakage;
 use crate::report::FollowUp;
 
 /// Adds what `reduce` has found out about the run in `dir`, whose main `failure` it has given the signature `reduced`.
 pub(super) fn add_experiments(
     dir: &Path,
     reduced: &Signature,
-    failure: &Failure<'_>,
+    failure: &Breakage<'_>,
     diagnosis: &mut Diagnosis,
 ) {
     let Some(needs) = &reduced.needs else { return };

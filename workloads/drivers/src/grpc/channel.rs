@@ -26,7 +26,7 @@ const LARGEST_MESSAGE: usize = 4 << 20;
 const TOO_LARGE: &str = "the response is larger than 4 MiB";
 
 /// Why a call has no status.
-pub(super) enum Failure {
+pub(super) enum CallError {
     /// The request is wrong, and will be wrong again.
     Invalid(String),
     /// The request did not reach the server.
@@ -35,12 +35,12 @@ pub(super) enum Failure {
     Broken(String),
 }
 
-fn unsent(error: impl ToString) -> Failure {
-    Failure::Unsent(error.to_string())
+fn unsent(error: impl ToString) -> CallError {
+    CallError::Unsent(error.to_string())
 }
 
-fn broken(error: impl ToString) -> Failure {
-    Failure::Broken(error.to_string())
+fn broken(error: impl ToString) -> CallError {
+    CallError::Broken(error.to_string())
 }
 
 /// What the server sent next.
@@ -79,7 +79,7 @@ impl Channel {
         metadata: &[(String, String)],
         message: Vec<u8>,
         keep_open: bool,
-    ) -> Result<Call, Failure> {
+    ) -> Result<Call, CallError> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let (host, port) = self.address.rsplit_once(':').unwrap_or_default();
         let host = self.server_name.as_deref().unwrap_or(host);
@@ -90,7 +90,7 @@ impl Channel {
         for (name, value) in metadata {
             request = request.header(name, value);
         }
-        let request = (request.body(())).map_err(|error| Failure::Invalid(format!("{method}: {error}")))?;
+        let request = (request.body(())).map_err(|error| CallError::Invalid(format!("{method}: {error}")))?;
         let mut frame = BytesMut::with_capacity(PREFIX + message.len());
         frame.put_u8(0);
         frame.put_u32(message.len() as u32);
@@ -114,7 +114,7 @@ impl Channel {
         })
     }
 
-    async fn ready(&mut self) -> Result<&mut SendRequest<Bytes>, Failure> {
+    async fn ready(&mut self) -> Result<&mut SendRequest<Bytes>, CallError> {
         if let Some(connection) = self.connection.take()
             && let Ok(connection) = connection.ready().await
         {
@@ -139,7 +139,7 @@ impl Channel {
 
 async fn handshake(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> Result<SendRequest<Bytes>, Failure> {
+) -> Result<SendRequest<Bytes>, CallError> {
     let (connection, driver) = h2::client::handshake(stream).await.map_err(unsent)?;
     // The task's result is not needed: a connection error also fails the calls on the connection.
     tokio::spawn(driver);
@@ -155,7 +155,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) async fn next(&mut self) -> Result<Event, Failure> {
+    pub(super) async fn next(&mut self) -> Result<Event, CallError> {
         // A call that fails at once has its status in the headers.
         if let Some(status) = status(&self.headers) {
             return Ok(status);
@@ -182,7 +182,7 @@ impl Call {
         status.ok_or_else(|| broken("the response is incomplete"))
     }
 
-    fn take_message(&mut self) -> Result<Option<Bytes>, Failure> {
+    fn take_message(&mut self) -> Result<Option<Bytes>, CallError> {
         let Some(mut prefix) = self.buffer.get(..PREFIX) else {
             return Ok(None);
         };
@@ -201,7 +201,7 @@ impl Call {
         }
     }
 
-    fn decompress(&self, message: &[u8]) -> Result<Bytes, Failure> {
+    fn decompress(&self, message: &[u8]) -> Result<Bytes, CallError> {
         let encoding = self
             .headers
             .get("grpc-encoding")

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use channel::{Channel, Event, Failure};
+use channel::{CallError, Channel, Event};
 
 #[derive(Deserialize)]
 struct Setup {
@@ -65,12 +65,12 @@ enum Reply {
     Invalid { error: String },
 }
 
-impl From<Failure> for Reply {
-    fn from(failure: Failure) -> Self {
+impl From<CallError> for Reply {
+    fn from(failure: CallError) -> Self {
         match failure {
-            Failure::Invalid(error) => Self::Invalid { error },
-            Failure::Unsent(error) => Self::Lost { sent: false, error },
-            Failure::Broken(error) => Self::Lost { sent: true, error },
+            CallError::Invalid(error) => Self::Invalid { error },
+            CallError::Unsent(error) => Self::Lost { sent: false, error },
+            CallError::Broken(error) => Self::Lost { sent: true, error },
         }
     }
 }
@@ -140,17 +140,17 @@ struct Client {
 
 impl Client {
     /// Makes a call, writes its responses, and returns its last line.
-    async fn perform(&mut self, request: &Request) -> Result<Reply, Failure> {
+    async fn perform(&mut self, request: &Request) -> Result<Reply, CallError> {
         let name = &request.method;
         let method = self.method(name, &request.metadata).await?;
         schema::check_call(&method, request.stream, &request.message)
-            .map_err(|error| Failure::Invalid(format!("{name}: {error}")))?;
+            .map_err(|error| CallError::Invalid(format!("{name}: {error}")))?;
         if request.check {
             let message = String::new();
             return Ok(Reply::Status { code: 0, message });
         }
         let message = DynamicMessage::deserialize(method.input(), &request.message)
-            .map_err(|error| Failure::Invalid(format!("{name}: invalid request: {error}")))?;
+            .map_err(|error| CallError::Invalid(format!("{name}: invalid request: {error}")))?;
         // Some servers end a bidirectional stream as soon as the client has ended its half.
         let keep_open = method.is_client_streaming() && method.is_server_streaming();
         let call = self
@@ -162,13 +162,13 @@ impl Client {
             match call.next().await? {
                 Event::Message(bytes) if request.stream || responses == 0 => {
                     let message = to_json(&method, &bytes)
-                        .map_err(|error| Failure::Broken(format!("undecodable response: {error}")))?;
+                        .map_err(|error| CallError::Broken(format!("undecodable response: {error}")))?;
                     reply(request.id, &Reply::Message { message });
                     responses += 1;
                 }
-                Event::Message(_) => return Err(Failure::Broken("more than one response".to_owned())),
+                Event::Message(_) => return Err(CallError::Broken("more than one response".to_owned())),
                 Event::Status(0, _) if !request.stream && responses == 0 => {
-                    return Err(Failure::Broken("status OK without a response".to_owned()));
+                    return Err(CallError::Broken("status OK without a response".to_owned()));
                 }
                 Event::Status(code, message) => return Ok(Reply::Status { code, message }),
             }
@@ -179,15 +179,15 @@ impl Client {
         &mut self,
         name: &str,
         metadata: &[(String, String)],
-    ) -> Result<MethodDescriptor, Failure> {
+    ) -> Result<MethodDescriptor, CallError> {
         let (service, method) = name.split_once('/').ok_or_else(|| {
-            Failure::Invalid(format!(
+            CallError::Invalid(format!(
                 "`{name}` is not a gRPC method name; write package.Service/Method"
             ))
         })?;
         if let Some(compiled) = &self.compiled {
-            let pool = compiled.clone().map_err(Failure::Invalid)?;
-            return schema::find(&pool, service, method).map_err(Failure::Invalid);
+            let pool = compiled.clone().map_err(CallError::Invalid)?;
+            return schema::find(&pool, service, method).map_err(CallError::Invalid);
         }
         if let Some((_, known)) = self.reflected.iter().find(|(known, _)| known == name) {
             return Ok(known.clone());
@@ -202,7 +202,7 @@ impl Client {
             }
         }
         let pool = reflection::describe(&mut self.channel, &metadata, service).await?;
-        let found = schema::find(&pool, service, method).map_err(Failure::Invalid)?;
+        let found = schema::find(&pool, service, method).map_err(CallError::Invalid)?;
         self.reflected.push((name.to_owned(), found.clone()));
         Ok(found)
     }

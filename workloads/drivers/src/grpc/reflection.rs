@@ -6,7 +6,7 @@ use prost::Message;
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::FileDescriptorProto;
 
-use super::channel::{Channel, Event, Failure};
+use super::channel::{CallError, Channel, Event};
 
 const NOT_FOUND: u16 = 5;
 const UNIMPLEMENTED: u16 = 12;
@@ -59,7 +59,7 @@ pub(super) async fn describe(
     channel: &mut Channel,
     metadata: &[(String, String)],
     service: &str,
-) -> Result<DescriptorPool, Failure> {
+) -> Result<DescriptorPool, CallError> {
     let request = Request {
         list_services: Some(String::new()),
         ..Request::default()
@@ -75,7 +75,7 @@ pub(super) async fn describe(
     };
     let Some(mut found) = ask(channel, metadata, &request).await?.files else {
         let names = listed.iter().map(|service| service.name.as_str());
-        return Err(Failure::Invalid(super::schema::unknown(
+        return Err(CallError::Invalid(super::schema::unknown(
             "service", service, names,
         )));
     };
@@ -111,7 +111,7 @@ pub(super) async fn describe(
     let mut pool = DescriptorPool::new();
     pool.add_file_descriptor_protos(files.into_values())
         .map_err(|error| {
-            Failure::Invalid(format!(
+            CallError::Invalid(format!(
                 "the server's schema of {service} is invalid: {error}; set `proto` in [grpc]"
             ))
         })?;
@@ -124,8 +124,8 @@ async fn ask(
     channel: &mut Channel,
     metadata: &[(String, String)],
     request: &Request,
-) -> Result<Response, Failure> {
-    let unsent = |error: String| Failure::Unsent(format!("server reflection: {error}"));
+) -> Result<Response, CallError> {
+    let unsent = |error: String| CallError::Unsent(format!("server reflection: {error}"));
     for method in METHODS {
         let event = async {
             channel
@@ -142,11 +142,11 @@ async fn ask(
             // Some servers report an unknown name in the status instead of the response.
             Ok(Event::Status(NOT_FOUND, _)) => return Ok(Response::default()),
             Ok(Event::Status(code, message)) => return Err(unsent(format!("status {code} {message}"))),
-            Err(Failure::Broken(error)) => return Err(unsent(error)),
+            Err(CallError::Broken(error)) => return Err(unsent(error)),
             Err(other) => return Err(other),
         }
     }
-    Err(Failure::Invalid(
+    Err(CallError::Invalid(
         "the server has no gRPC reflection; name its .proto files with `proto` in [grpc]".to_owned(),
     ))
 }

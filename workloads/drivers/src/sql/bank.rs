@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::rows::{Change, Row};
-use super::session::{Failure, Session};
+use super::session::{Session, StatementError};
 use super::tables::{self, ACCOUNTS};
 
 #[derive(Deserialize)]
@@ -17,7 +17,7 @@ pub(super) struct Transfer {
 }
 
 /// Creates the accounts that do not exist.
-pub(super) fn open(session: &mut Session, balances: &BTreeMap<i64, i64>) -> Result<(), Failure> {
+pub(super) fn open(session: &mut Session, balances: &BTreeMap<i64, i64>) -> Result<(), StatementError> {
     session.transaction(true, |session| {
         for (&account, balance) in balances {
             let row = Row::new(session, ACCOUNTS, account);
@@ -30,14 +30,20 @@ pub(super) fn open(session: &mut Session, balances: &BTreeMap<i64, i64>) -> Resu
 }
 
 /// Reads both balances without locks and writes back what it computed, so that only isolation prevents a lost update.
-pub(super) fn transfer(session: &mut Session, transfer: &Transfer) -> Result<(), Failure> {
+pub(super) fn transfer(session: &mut Session, transfer: &Transfer) -> Result<(), StatementError> {
     session.transaction(true, |session| {
         let mut writes = Vec::new();
         for (account, gain) in [(transfer.from, -transfer.amount), (transfer.to, transfer.amount)] {
             let row = Row::new(session, ACCOUNTS, account);
             match row.read(session)?.and_then(|text| text.parse::<i64>().ok()) {
-                None => return Err(Failure::NoEffect(format!("account {account} has no balance"))),
-                Some(balance) if balance + gain < 0 => return Err(Failure::aborted("insufficient funds")),
+                None => {
+                    return Err(StatementError::NoEffect(format!(
+                        "account {account} has no balance"
+                    )));
+                }
+                Some(balance) if balance + gain < 0 => {
+                    return Err(StatementError::aborted("insufficient funds"));
+                }
                 Some(balance) => writes.push((row, Change::Set(balance + gain))),
             }
         }
@@ -48,7 +54,7 @@ pub(super) fn transfer(session: &mut Session, transfer: &Transfer) -> Result<(),
 }
 
 /// Reads all balances, in one statement or in one for each account.
-pub(super) fn read(session: &mut Session) -> Result<Json, Failure> {
+pub(super) fn read(session: &mut Session) -> Result<Json, StatementError> {
     session.transaction(false, |session| {
         let one_by_one = session.choose(2) == 0;
         let all = session.query(&format!(

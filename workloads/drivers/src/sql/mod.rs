@@ -19,7 +19,7 @@ use serde_json::{Value as Json, json};
 use crate::tls::Trust;
 use connection::{Server, Tls};
 use isolation::Isolation;
-use session::{Failure, Session, Settings, Technique};
+use session::{Session, Settings, StatementError, Technique};
 
 /// The arguments of `sql`.
 #[derive(clap::Args)]
@@ -113,8 +113,8 @@ pub(crate) fn serve(args: &Args) -> Result<()> {
         let mut response = match perform(&mut session, &request) {
             Ok(None) => json!({ "id": id, "type": "ok" }),
             Ok(Some(value)) => json!({ "id": id, "type": "ok", "value": value }),
-            Err(Failure::NoEffect(error)) => json!({ "id": id, "type": "fail", "error": error }),
-            Err(Failure::Indeterminate(error)) => json!({ "id": id, "type": "info", "error": error }),
+            Err(StatementError::NoEffect(error)) => json!({ "id": id, "type": "fail", "error": error }),
+            Err(StatementError::Indeterminate(error)) => json!({ "id": id, "type": "info", "error": error }),
         };
         // Ask for `teardown` even if `setup` failed, because it may have created some of the tables.
         if request.f == "setup" && request.run.is_some() {
@@ -125,7 +125,7 @@ pub(crate) fn serve(args: &Args) -> Result<()> {
     Ok(())
 }
 
-fn perform(session: &mut Session, request: &Request) -> Result<Option<Json>, Failure> {
+fn perform(session: &mut Session, request: &Request) -> Result<Option<Json>, StatementError> {
     let value = &request.value;
     match request.f.as_str() {
         "ready" => session.query("SELECT 1").map(|_| None),
@@ -137,12 +137,13 @@ fn perform(session: &mut Session, request: &Request) -> Result<Option<Json>, Fai
         "open" => bank::open(session, &parse(value)?).map(|()| None),
         "transfer" => bank::transfer(session, &parse(value)?).map(|()| None),
         "read" => bank::read(session).map(Some),
-        other => Err(Failure::NoEffect(format!(
+        other => Err(StatementError::NoEffect(format!(
             "the sql driver has no operation `{other}`; it serves list-append, rw-register, bank, scan-txn, setup, teardown and leader"
         ))),
     }
 }
 
-fn parse<'a, T: Deserialize<'a>>(value: &'a Json) -> Result<T, Failure> {
-    T::deserialize(value).map_err(|error| Failure::NoEffect(format!("malformed value {value}: {error}")))
+fn parse<'a, T: Deserialize<'a>>(value: &'a Json) -> Result<T, StatementError> {
+    T::deserialize(value)
+        .map_err(|error| StatementError::NoEffect(format!("malformed value {value}: {error}")))
 }

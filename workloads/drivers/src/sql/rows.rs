@@ -1,6 +1,6 @@
 //! The several ways to write one row.
 
-use super::session::{Failure, Session, Technique};
+use super::session::{Session, StatementError, Technique};
 use super::tables;
 
 /// Whether a value from the server is safe to quote as an SQL literal. Every value that the driver writes is.
@@ -32,7 +32,7 @@ impl Row {
         format!("SELECT v FROM {} WHERE k = {}", self.table, self.key)
     }
 
-    pub(super) fn read(&self, session: &mut Session) -> Result<Option<String>, Failure> {
+    pub(super) fn read(&self, session: &mut Session) -> Result<Option<String>, StatementError> {
         session.value(&self.select())
     }
 
@@ -40,7 +40,7 @@ impl Row {
     ///
     /// At every isolation level, each way either makes the change or fails: where another transaction creates the row
     /// between two statements, the INSERT violates the primary key.
-    pub(super) fn write(&self, session: &mut Session, change: Change) -> Result<(), Failure> {
+    pub(super) fn write(&self, session: &mut Session, change: Change) -> Result<(), StatementError> {
         let (first, next) = match change {
             Change::Set(value) => (value.to_string(), format!("'{value}'")),
             Change::Append(element) => (
@@ -59,12 +59,16 @@ impl Row {
         }
     }
 
-    pub(super) fn insert(&self, session: &mut Session, value: &str) -> Result<(), Failure> {
+    pub(super) fn insert(&self, session: &mut Session, value: &str) -> Result<(), StatementError> {
         session.query(&format!("INSERT {}", self.target(value))).map(drop)
     }
 
     /// Returns whether it inserted a row.
-    pub(super) fn insert_if_absent(&self, session: &mut Session, value: &str) -> Result<bool, Failure> {
+    pub(super) fn insert_if_absent(
+        &self,
+        session: &mut Session,
+        value: &str,
+    ) -> Result<bool, StatementError> {
         let sql = match session.is_mysql() {
             true => format!("INSERT IGNORE {}", self.target(value)),
             false => format!("INSERT {} ON CONFLICT DO NOTHING", self.target(value)),
@@ -72,13 +76,13 @@ impl Row {
         Ok(session.query(&sql)?.changed > 0)
     }
 
-    pub(super) fn delete(&self, session: &mut Session) -> Result<(), Failure> {
+    pub(super) fn delete(&self, session: &mut Session) -> Result<(), StatementError> {
         let sql = format!("DELETE FROM {} WHERE k = {}", self.table, self.key);
         session.query(&sql).map(drop)
     }
 
     /// Returns whether it changed a row.
-    fn update(&self, session: &mut Session, expression: &str) -> Result<bool, Failure> {
+    fn update(&self, session: &mut Session, expression: &str) -> Result<bool, StatementError> {
         let sql = format!(
             "UPDATE {} SET v = {expression} WHERE k = {}",
             self.table, self.key
@@ -86,7 +90,7 @@ impl Row {
         Ok(session.query(&sql)?.changed > 0)
     }
 
-    fn upsert(&self, session: &mut Session, first: &str, next: &str) -> Result<(), Failure> {
+    fn upsert(&self, session: &mut Session, first: &str, next: &str) -> Result<(), StatementError> {
         let otherwise = match session.is_mysql() {
             true => "ON DUPLICATE KEY UPDATE",
             false => "ON CONFLICT (k) DO UPDATE SET",
@@ -95,14 +99,14 @@ impl Row {
         session.query(&sql).map(drop)
     }
 
-    fn replace(&self, session: &mut Session, change: Change) -> Result<(), Failure> {
+    fn replace(&self, session: &mut Session, change: Change) -> Result<(), StatementError> {
         let value = match change {
             Change::Set(value) => value.to_string(),
             // FOR UPDATE locks the row. Without it, this read and rewrite could lose an append at a weak isolation
             // level, and the driver would be to blame, not the server.
             Change::Append(element) => match session.value(&format!("{} FOR UPDATE", self.select()))? {
                 Some(list) if is_literal(&list) => format!("{list},{element}"),
-                Some(other) => return Err(Failure::NoEffect(format!("`{other}` is not a list"))),
+                Some(other) => return Err(StatementError::NoEffect(format!("`{other}` is not a list"))),
                 None => return self.insert(session, &format!(",{element}")),
             },
         };

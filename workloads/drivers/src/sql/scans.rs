@@ -3,14 +3,14 @@
 use serde_json::{Value as Json, json};
 
 use super::parse;
-use super::session::{Failure, Session};
+use super::session::{Session, StatementError};
 use super::tables::{self, KEYS};
 
 /// No scan crosses a multiple of this, so each block of keys can be in any one table.
 const BLOCK: i64 = 16;
 
 /// Runs the steps in one transaction, and returns them with their results.
-pub(super) fn run(session: &mut Session, steps: &[(String, Json, Json)]) -> Result<Json, Failure> {
+pub(super) fn run(session: &mut Session, steps: &[(String, Json, Json)]) -> Result<Json, StatementError> {
     session.transaction(steps.iter().any(|step| step.0 != "scan"), |session| {
         steps
             .iter()
@@ -19,7 +19,7 @@ pub(super) fn run(session: &mut Session, steps: &[(String, Json, Json)]) -> Resu
     })
 }
 
-fn step(session: &mut Session, f: &str, keys: &Json, value: &Json) -> Result<Json, Failure> {
+fn step(session: &mut Session, f: &str, keys: &Json, value: &Json) -> Result<Json, StatementError> {
     let key: i64 = parse(keys.get("from").unwrap_or(keys))?;
     let table = tables::name(session, KEYS, key / BLOCK);
     match f {
@@ -47,7 +47,7 @@ fn step(session: &mut Session, f: &str, keys: &Json, value: &Json) -> Result<Jso
                 .map(|row| row.iter().map(cell).collect::<Json>())
                 .collect())
         }
-        other => Err(Failure::NoEffect(format!(
+        other => Err(StatementError::NoEffect(format!(
             "unknown step `{other}`; use w, delete or scan"
         ))),
     }

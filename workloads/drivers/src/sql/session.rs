@@ -37,14 +37,14 @@ pub(super) struct Settings {
 
 /// Why an operation is not `ok`.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum StatementError {
     /// It certainly changed nothing.
     NoEffect(String),
     /// It may have committed.
     Indeterminate(String),
 }
 
-impl Failure {
+impl StatementError {
     /// A transaction that a healthy server rolled back. The runner recognises it by the error's `aborted` prefix.
     pub(super) fn aborted(why: &str) -> Self {
         Self::NoEffect(format!("aborted: {why}"))
@@ -112,7 +112,7 @@ impl Session {
         self.run.as_deref()
     }
 
-    pub(super) fn is_primary(&mut self) -> Result<bool, Failure> {
+    pub(super) fn is_primary(&mut self) -> Result<bool, StatementError> {
         let answer = self.value(match self.is_mysql() {
             true => "SELECT NOT @@read_only",
             false => "SELECT NOT pg_is_in_recovery()",
@@ -124,8 +124,8 @@ impl Session {
     pub(super) fn transaction<T>(
         &mut self,
         writes: bool,
-        body: impl FnOnce(&mut Self) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        body: impl FnOnce(&mut Self) -> Result<T, StatementError>,
+    ) -> Result<T, StatementError> {
         let level = self.settings.isolation.sql();
         if self.is_mysql() {
             self.query(&format!("SET TRANSACTION ISOLATION LEVEL {level}"))?;
@@ -136,8 +136,11 @@ impl Session {
         self.in_transaction = true;
         let result = body(self).and_then(|value| match self.send("COMMIT") {
             Ok(_) => Ok(value),
-            Err(error) if error.rules_out_commit() || !writes => Err(Failure::before_commit(error)),
-            Err(error) => Err(Failure::Indeterminate(format!("COMMIT: {}", error.message))),
+            Err(error) if error.rules_out_commit() || !writes => Err(StatementError::before_commit(error)),
+            Err(error) => Err(StatementError::Indeterminate(format!(
+                "COMMIT: {}",
+                error.message
+            ))),
         });
         self.in_transaction = false;
         // After some errors MySQL undoes only the statement, and the next START TRANSACTION would commit the rest.
@@ -148,12 +151,12 @@ impl Session {
     }
 
     /// Runs a statement that is part of a transaction, only reads, or is safe to repeat.
-    pub(super) fn query(&mut self, sql: &str) -> Result<Reply, Failure> {
-        self.send(sql).map_err(Failure::before_commit)
+    pub(super) fn query(&mut self, sql: &str) -> Result<Reply, StatementError> {
+        self.send(sql).map_err(StatementError::before_commit)
     }
 
     /// The first column of the first row that a query returns.
-    pub(super) fn value(&mut self, sql: &str) -> Result<Option<String>, Failure> {
+    pub(super) fn value(&mut self, sql: &str) -> Result<Option<String>, StatementError> {
         Ok(self.query(sql)?.rows.into_iter().flatten().next().flatten())
     }
 

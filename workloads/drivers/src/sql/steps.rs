@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::rows::{Change, Row, is_literal};
-use super::session::{Failure, Session, Technique};
+use super::session::{Session, StatementError, Technique};
 use super::tables::{COPIES, KEYS};
 
 /// `["r", key, null]`, `["w", key, value]` or `["append", key, element]`.
@@ -29,7 +29,7 @@ enum Kind {
 }
 
 /// Runs the steps in one transaction, and returns them with the reads filled in.
-pub(super) fn run(session: &mut Session, steps: &[Step]) -> Result<Json, Failure> {
+pub(super) fn run(session: &mut Session, steps: &[Step]) -> Result<Json, StatementError> {
     let guesses = steps.iter().map(|step| guess(session, step));
     let guesses = guesses.collect::<Result<Vec<_>, _>>()?;
     let writes = steps.iter().any(|step| step.0 != Kind::R);
@@ -39,7 +39,7 @@ pub(super) fn run(session: &mut Session, steps: &[Step]) -> Result<Json, Failure
                 (Kind::R, _) => read(session, key, guess)?.map_or(Json::Null, |text| decode(&text)),
                 (Kind::W, Some(value)) => write(session, key, Change::Set(value)).map(|()| json!(value))?,
                 (_, Some(value)) => write(session, key, Change::Append(value)).map(|()| json!(value))?,
-                (_, None) => return Err(Failure::NoEffect("a write has no value".to_owned())),
+                (_, None) => return Err(StatementError::NoEffect("a write has no value".to_owned())),
             };
             Ok(json!([kind, key, value]))
         });
@@ -54,7 +54,7 @@ fn copy(session: &Session, key: i64) -> Option<Row> {
 
 /// The value that a step will probe for, if any. It is read before the transaction starts, so that this read adds no
 /// locks to the transaction.
-fn guess(session: &mut Session, &Step(kind, key, _): &Step) -> Result<Option<String>, Failure> {
+fn guess(session: &mut Session, &Step(kind, key, _): &Step) -> Result<Option<String>, StatementError> {
     let probes = kind == Kind::R && session.uses(Technique::Probe) && session.choose(4) > 0;
     match copy(session, key).filter(|_| probes) {
         Some(copy) => Ok(copy.read(session)?.filter(|value| is_literal(value))),
@@ -62,7 +62,7 @@ fn guess(session: &mut Session, &Step(kind, key, _): &Step) -> Result<Option<Str
     }
 }
 
-fn read(session: &mut Session, key: i64, guess: Option<String>) -> Result<Option<String>, Failure> {
+fn read(session: &mut Session, key: i64, guess: Option<String>) -> Result<Option<String>, StatementError> {
     let row = Row::new(session, KEYS, key);
     let Some(copy) = copy(session, key) else {
         return row.read(session);
@@ -79,7 +79,7 @@ fn read(session: &mut Session, key: i64, guess: Option<String>) -> Result<Option
     session.value(&format!("SELECT COALESCE(({copy} ORDER BY v LIMIT 1), ({row}))"))
 }
 
-fn write(session: &mut Session, key: i64, change: Change) -> Result<(), Failure> {
+fn write(session: &mut Session, key: i64, change: Change) -> Result<(), StatementError> {
     let row = Row::new(session, KEYS, key);
     row.write(session, change)?;
     let Some(copy) = copy(session, key) else {

@@ -2,7 +2,7 @@
 //!
 //! A name holds the run's id, so no other run and no application has a table of that name.
 
-use super::session::{Failure, Session};
+use super::session::{Session, StatementError};
 
 /// One row for each register or list.
 pub(super) const KEYS: &str = "keys";
@@ -49,7 +49,7 @@ fn all(session: &Session) -> Vec<(String, &'static str)> {
 
 /// Creates the tables. With a run id, an existing table is from an earlier attempt and is reused. Without one, it
 /// may belong to another application, so it is an error.
-pub(super) fn create(session: &mut Session) -> Result<(), Failure> {
+pub(super) fn create(session: &mut Session) -> Result<(), StatementError> {
     let condition = session.run().map_or("", |_| "IF NOT EXISTS ");
     let options = if session.is_mysql() {
         " ENGINE=InnoDB CHARACTER SET latin1"
@@ -64,9 +64,11 @@ pub(super) fn create(session: &mut Session) -> Result<(), Failure> {
 }
 
 /// Drops the run's tables.
-pub(super) fn remove(session: &mut Session) -> Result<(), Failure> {
+pub(super) fn remove(session: &mut Session) -> Result<(), StatementError> {
     if session.run().is_none() {
-        return Err(Failure::NoEffect("`teardown` needs the field `run`".to_owned()));
+        return Err(StatementError::NoEffect(
+            "`teardown` needs the field `run`".to_owned(),
+        ));
     }
     let names: Vec<String> = all(session).into_iter().map(|(name, _)| name).collect();
     let sql = format!("DROP TABLE IF EXISTS {}", names.join(", "));

@@ -351,7 +351,7 @@ fn model_rejects_a_lost_repeated_or_reordered_effect() {
 #[test]
 fn known_bug_accepts_only_the_violations_with_its_words() {
     use crate::analysis::{Conduct, Timeline};
-    use crate::judge::{failure::Failure, findings::CheckedRun};
+    use crate::judge::{failure::Breakage, findings::CheckedRun};
     let invariants =
         "def invariants(self, h): return [(it, h[:1]) for it in ['ran twice', 'ran twice', 'lost']]";
     let model = "def step(self, state, op): raise Reject('ran twice')";

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use crate::campaign::Tally;
-use crate::campaign::soak::Failure;
+use crate::campaign::soak::FailedRun;
 use crate::report::markdown;
 
 /// The result of one combination.
@@ -19,7 +19,7 @@ pub(super) struct Cell {
     pub(super) tally: Tally,
     /// How many runs it should have.
     pub(super) wanted: usize,
-    pub(super) failures: Vec<Failure>,
+    pub(super) failures: Vec<FailedRun>,
 }
 
 /// The results of all combinations.

@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 use crate::campaign::experiment::Change;
 use crate::finding::{Signature, includes};
-use crate::verdict::absence::Failure;
+use crate::verdict::absence::Reproduction;
 
 const FAULTS: [&str; 8] = [
     "pause",
@@ -63,11 +63,11 @@ fn search(
 fn bug(seed: u64, chance: impl Fn(&Recipe) -> f64) -> impl FnMut(&Recipe) -> Recurrence {
     let mut rng = ChaCha12Rng::seed_from_u64(seed);
     move |recipe| match rng.random_bool(chance(recipe)) {
-        true if count(recipe, "power-failure") > 0 => Recurrence::Failed(Failure {
+        true if count(recipe, "power-failure") > 0 => Recurrence::Failed(Reproduction {
             lost_files: vec!["stats".into(), "wal".into()],
             others: Vec::new(),
         }),
-        true => Recurrence::Failed(Failure::default()),
+        true => Recurrence::Failed(Reproduction::default()),
         false => Recurrence::Passed,
     }
 }
@@ -193,7 +193,7 @@ fn another_bug_is_neither_followed_nor_counted_as_a_pass() {
     let (finding, _) = search(&mut ledger, 900.0, |recipe| {
         match count(recipe, "power-failure") {
             0 => Recurrence::AnotherBug(vec![Signature::new("crash")]),
-            _ => Recurrence::Failed(Failure::default()),
+            _ => Recurrence::Failed(Reproduction::default()),
         }
     });
     assert_eq!(Vec::from_iter(ledger.best().kinds()), ["power-failure"]);
@@ -224,7 +224,7 @@ fn explained(seed: u64, own: &str, needed: &str, chance: f64, symptoms: &[&str])
         Ok(Some(
             match hit.map(|_| symptoms[rng.random_range(0..symptoms.len())]) {
                 None => Recurrence::Passed,
-                Some(symptom) if symptom == own => Recurrence::Failed(Failure::default()),
+                Some(symptom) if symptom == own => Recurrence::Failed(Reproduction::default()),
                 Some(other) => Recurrence::AnotherBug(vec![Signature::new(other)]),
             },
         ))
@@ -282,7 +282,7 @@ fn recorded(outcomes: &[Recurrence], control: &Recurrence) -> Finding {
 fn symptom_belongs_to_the_bug_only_if_it_needs_the_same_faults() {
     let lost = || vec![Signature::new("lost-write")];
     let (own, other) = (
-        Recurrence::Failed(Failure::default()),
+        Recurrence::Failed(Reproduction::default()),
         Recurrence::AnotherBug(lost()),
     );
     let mixed = |owns, others| [vec![own.clone(); owns], vec![other.clone(); others]].concat();
@@ -341,7 +341,7 @@ fn control_that_passes_despite_another_symptom_is_run_until_it_is_conclusive() {
         match (count(recipe, "torn-write"), count(recipe, "power-failure")) {
             (0, 0) => Recurrence::Passed,
             (0, _) => Recurrence::PassedDespite(other()),
-            _ => Recurrence::Failed(Failure::default()),
+            _ => Recurrence::Failed(Reproduction::default()),
         }
     });
     assert_eq!(finding.signature.to_string(), "lost-write needs torn-write");

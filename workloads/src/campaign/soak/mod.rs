@@ -119,7 +119,7 @@ pub(crate) fn remainder(ending: &Ending, out: &Path) -> String {
 
 /// A run that did not pass.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Failure {
+pub(crate) struct FailedRun {
     name: String,
     verdict: Verdict,
     anomaly: Option<String>,
@@ -132,10 +132,10 @@ pub(crate) struct Failure {
 }
 
 /// The trials that did not pass.
-pub(crate) fn failures(campaign: &Campaign<'_>, trials: &[&Trial]) -> Vec<Failure> {
+pub(crate) fn failures(campaign: &Campaign<'_>, trials: &[&Trial]) -> Vec<FailedRun> {
     let failed = trials.iter().filter(|trial| trial.verdict != Verdict::Valid);
     failed
-        .map(|trial| Failure {
+        .map(|trial| FailedRun {
             name: format!("seed {}", trial.seed),
             verdict: trial.verdict.clone(),
             anomaly: trial.anomaly.clone(),
@@ -148,7 +148,7 @@ pub(crate) fn failures(campaign: &Campaign<'_>, trials: &[&Trial]) -> Vec<Failur
         .collect()
 }
 
-impl std::fmt::Display for Failure {
+impl std::fmt::Display for FailedRun {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -172,7 +172,7 @@ struct Summary<'a> {
     tally: &'a Tally,
     /// The number of seeds that have not been run.
     left_out: usize,
-    failures: Vec<Failure>,
+    failures: Vec<FailedRun>,
     #[serde(flatten)]
     bugs: Bugs,
 }

@@ -24,7 +24,7 @@ use super::Lost;
 use log::Log;
 use pause::Pauses;
 pub(crate) use process::Launch;
-use process::{Failure, Process};
+use process::{NoResponse, Process};
 pub(super) use session::Session;
 
 /// The pause before a program that crashed or broke the protocol is started again.
@@ -158,7 +158,7 @@ impl Programs {
             },
         };
         let response = process.exchange(id, &request, timeout).await;
-        match response.and_then(|response| parse(response).map_err(Failure::Protocol)) {
+        match response.and_then(|response| parse(response).map_err(NoResponse::Protocol)) {
             Ok(parsed) => {
                 self.responded.store(true, Ordering::Relaxed);
                 Ok(parsed)
@@ -193,12 +193,12 @@ impl Programs {
         not_before: Option<Instant>,
         owner: Owner,
         launch: &Launch,
-    ) -> Result<Process, Failure> {
+    ) -> Result<Process, NoResponse> {
         if let Some(moment) = not_before {
             tokio::time::sleep_until(moment).await;
         }
         if self.stopped.load(Ordering::Relaxed) {
-            return Err(Failure::Unsent("was stopped".to_owned()));
+            return Err(NoResponse::Unsent("was stopped".to_owned()));
         }
         let mut command = launch.command();
         self.tree.prepare(&mut command);
@@ -207,9 +207,9 @@ impl Programs {
     }
 
     /// Kills the process of `slot`, records why, and returns what that means for its request.
-    fn kill(&self, slot: &mut Slot, owner: Owner, launch: &Launch, failure: &Failure) -> Lost {
+    fn kill(&self, slot: &mut Slot, owner: Owner, launch: &Launch, failure: &NoResponse) -> Lost {
         slot.process = None;
-        let is_timeout = matches!(failure, Failure::Timeout(_));
+        let is_timeout = matches!(failure, NoResponse::Timeout(_));
         slot.not_before = (!is_timeout).then(|| Instant::now() + BACKOFF);
         let error = format!("the client program {failure}");
         self.log
@@ -231,9 +231,9 @@ impl Programs {
             );
         }
         match failure {
-            Failure::Timeout(_) => Lost::underway("timeout"),
-            Failure::Unsent(_) => Lost::unsent(error),
-            Failure::Protocol(_) => Lost::underway(error),
+            NoResponse::Timeout(_) => Lost::underway("timeout"),
+            NoResponse::Unsent(_) => Lost::unsent(error),
+            NoResponse::Protocol(_) => Lost::underway(error),
         }
     }
 

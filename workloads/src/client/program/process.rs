@@ -72,7 +72,7 @@ impl fmt::Display for Launch {
 
 /// Why there is no response. Each message is worded to follow the words "the client program".
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum NoResponse {
     /// The request was not written.
     #[error("{0}")]
     Unsent(String),
@@ -140,14 +140,14 @@ pub(super) struct Process {
 
 impl Process {
     /// Starts `command`, which must create its own process group. A thread copies its standard error to `log`.
-    pub(super) async fn start(command: Command, log: Source, limit: Duration) -> Result<Self, Failure> {
+    pub(super) async fn start(command: Command, log: Source, limit: Duration) -> Result<Self, NoResponse> {
         let (report, started) = oneshot::channel();
         let thread = std::thread::Builder::new().name("client-log".into());
         let started = match thread.spawn(move || supervise(command, &log, report)) {
             Ok(_) => started.await.unwrap_or_else(|error| Err(io::Error::other(error))),
             Err(error) => Err(error),
         };
-        let unsent = |error: io::Error| Failure::Unsent(format!("cannot be started: {error}"));
+        let unsent = |error: io::Error| NoResponse::Unsent(format!("cannot be started: {error}"));
         let (child, stdin, stdout) = started.map_err(unsent)?;
         for pipe in [stdin.as_fd(), stdout.as_fd()] {
             fcntl(pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(|errno| unsent(errno.into()))?;
@@ -173,7 +173,7 @@ impl Process {
     }
 
     /// Completes an exchange whose future was dropped.
-    pub(super) async fn discard_late_response(&mut self) -> Result<(), Failure> {
+    pub(super) async fn discard_late_response(&mut self) -> Result<(), NoResponse> {
         match self.pending {
             Some(pending) => self.complete(pending).await.map(drop),
             None => Ok(()),
@@ -186,7 +186,7 @@ impl Process {
         id: u64,
         request: &Message,
         timeout: Duration,
-    ) -> Result<Message, Failure> {
+    ) -> Result<Message, NoResponse> {
         serde_json::to_writer(&mut self.output, request).expect("JSON can be written to memory");
         self.output.push(b'\n');
         let pending = Pending {
@@ -199,27 +199,29 @@ impl Process {
         self.complete(pending).await
     }
 
-    async fn complete(&mut self, mut pending: Pending) -> Result<Message, Failure> {
+    async fn complete(&mut self, mut pending: Pending) -> Result<Message, NoResponse> {
         let line = loop {
             let until = pending.deadline.unwrap_or_else(|| Instant::now() + START_POLL);
             match (timeout_at(until, self.transfer()).await, self.starting) {
                 (Ok(Ok(line)), _) => break line,
-                (Ok(Err(Broken::Input)), _) => return Err(Failure::Unsent(self.child.gone("input").await)),
-                (Ok(Err(Broken::Output)), _) => {
-                    return Err(Failure::Protocol(self.child.gone("output").await));
+                (Ok(Err(Broken::Input)), _) => {
+                    return Err(NoResponse::Unsent(self.child.gone("input").await));
                 }
-                (Ok(Err(Broken::Other(why))), _) => return Err(Failure::Protocol(why)),
+                (Ok(Err(Broken::Output)), _) => {
+                    return Err(NoResponse::Protocol(self.child.gone("output").await));
+                }
+                (Ok(Err(Broken::Other(why))), _) => return Err(NoResponse::Protocol(why)),
                 // A paused program must live to act on what it believed before the pause.
                 (Err(_), None) if self.child.group.was_paused_within(pending.timeout) => {
                     pending.deadline = Some(Instant::now() + START_POLL);
                 }
-                (Err(_), None) => return Err(Failure::Timeout(pending.timeout)),
+                (Err(_), None) => return Err(NoResponse::Timeout(pending.timeout)),
                 (Err(_), Some(_)) if !has_unread(&self.stdin) => {
                     pending.deadline = Some(Instant::now() + pending.timeout);
                     (self.pending, self.starting) = (Some(pending), None);
                 }
                 (Err(_), Some((since, limit))) if since.elapsed() > limit => {
-                    return Err(Failure::Protocol(format!(
+                    return Err(NoResponse::Protocol(format!(
                         "did not read its standard input within {limit:?}"
                     )));
                 }
@@ -228,7 +230,7 @@ impl Process {
         };
         (self.pending, self.starting) = (None, None);
         self.child.group.responded();
-        response(&line, pending.id).map_err(Failure::Protocol)
+        response(&line, pending.id).map_err(NoResponse::Protocol)
     }
 
     /// Writes the rest of the request and reads one line. Dropping the future loses nothing.

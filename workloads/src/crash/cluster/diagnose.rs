@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::explore::{ClusterExplorer, Failure};
+use super::explore::{BugKey, ClusterExplorer};
 use super::name;
 use super::oracle::PROBES;
 use super::restart::{Patience, Restarter};
@@ -20,7 +20,7 @@ const REFUTATIONS: usize = 3;
 /// The ends of a harmful window are sought among this many of the node's calls on each side.
 const REACH: usize = 64;
 
-fn failure(violation: &Violation) -> Failure {
+fn failure(violation: &Violation) -> BugKey {
     (violation.symptom, violation.check_key())
 }
 

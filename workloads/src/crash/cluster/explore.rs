@@ -28,7 +28,7 @@ const CREATIONS: usize = 3;
 const MOST_WRITES: usize = 250;
 
 /// What the failures of one bug have in common: the symptom, and the words of a node's last error.
-pub(super) type Failure = (Symptom, Option<(String, String)>);
+pub(super) type BugKey = (Symptom, Option<(String, String)>);
 
 pub(super) struct ClusterExplorer<'a> {
     pub(super) plan: Plan<'a>,
@@ -56,9 +56,9 @@ pub(super) struct Progress {
     /// The time that the diagnoses of new findings have taken. It does not count against the budget.
     pub(super) overtime: Duration,
     /// The place of the finding that each failure belongs to.
-    pub(super) confirmed: BTreeMap<Failure, usize>,
+    pub(super) confirmed: BTreeMap<BugKey, usize>,
     /// How often the whole cluster has recovered from a state on which one node alone failed in this way.
-    pub(super) refuted: BTreeMap<Failure, usize>,
+    pub(super) refuted: BTreeMap<BugKey, usize>,
 }
 
 impl<'a> ClusterExplorer<'a> {

@@ -23,7 +23,7 @@ use crate::analysis::{AnomalyRecord, Conduct, Timeline};
 use crate::finding::{IncidentKind, Signature};
 
 /// What broke in an invalid run, where and when.
-pub(crate) struct Failure<'a> {
+pub(crate) struct Breakage<'a> {
     pub(crate) run: Observations<'a>,
     pub(crate) symptom: Symptom,
     pub(crate) scope: Scope<'a>,
@@ -51,7 +51,7 @@ pub(crate) struct Observations<'a> {
     pub(crate) balance: Option<WrongBalance<'a>>,
 }
 
-impl<'a> Failure<'a> {
+impl<'a> Breakage<'a> {
     /// `None` unless the run is invalid. A workload without a model has no `verdict` of the checker.
     pub(crate) fn of(
         history: &'a History,

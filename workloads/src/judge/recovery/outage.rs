@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
 use super::{Baseline, FEWEST_FAILURES, first_fault, starved_ms};
-use crate::analysis::audit::{Audit, Failure, Reply, error_kind};
+use crate::analysis::audit::{Audit, FailingRequest, Reply, error_kind};
 use crate::analysis::numbers::seconds;
 use crate::analysis::operations::has_result;
 use crate::analysis::summary::Conduct;
@@ -24,7 +24,7 @@ pub(super) struct Outage<'a> {
     history: &'a History,
     conduct: &'a Conduct,
     audit: &'a Audit,
-    pub(super) failure: &'a Failure,
+    pub(super) failure: &'a FailingRequest,
     /// When the audit began and ended.
     span: (Nanos, Nanos),
     pub(super) extent: Extent,
@@ -42,7 +42,7 @@ impl<'a> Outage<'a> {
         history: &'a History,
         conduct: &'a Conduct,
         (end, audit): &'a (Nanos, Audit),
-        failure: &'a Failure,
+        failure: &'a FailingRequest,
     ) -> Self {
         let (began, kind) = (
             Nanos(end.0.saturating_sub(audit.lasted_ms * 1_000_000)),
@@ -118,7 +118,7 @@ impl<'a> Outage<'a> {
 
     /// What the audit saw.
     pub(super) fn observation(&self) -> String {
-        let Failure { key, node, error, .. } = self.failure;
+        let FailingRequest { key, node, error, .. } = self.failure;
         let key = key.as_ref().map(|key| format!(" of {key}")).unwrap_or_default();
         format!(
             "the {}{key} at {node} still failed after {} of retries, with no fault active and no other load: {error}",

@@ -9,7 +9,7 @@ use super::Options;
 use super::attempt::Attempt;
 use super::requirement::{AtNode, Origin, Requirement, TRIES};
 use super::traffic::{Function, SAMPLES, Traffic};
-use crate::analysis::{Audit, Failure, Reply};
+use crate::analysis::{Audit, FailingRequest, Reply};
 use crate::generator::Invocation;
 use crate::judge::FEWEST_FAILURES;
 use crate::system::is_reply;
@@ -44,7 +44,7 @@ pub(super) struct Round {
     progressed: Nanos,
     deadline: Nanos,
     /// The functions of a user's own workload that got only refusals.
-    refusals: Vec<Failure>,
+    refusals: Vec<FailingRequest>,
 }
 
 fn requirement(options: &Options, traffic: &Traffic, request: Invocation, origin: Origin) -> Requirement {
@@ -84,9 +84,9 @@ fn suspects(options: &Options, traffic: &Traffic) -> Vec<Requirement> {
     all
 }
 
-fn failure(options: &Options, requirement: &Requirement) -> Option<Failure> {
+fn failure(options: &Options, requirement: &Requirement) -> Option<FailingRequest> {
     let (node, setback) = requirement.worst_setback()?;
-    Some(Failure {
+    Some(FailingRequest {
         function: setback.step.f.to_owned(),
         writes: options.function_of(&setback.step).writes,
         key: Some(setback.step.key.clone()).filter(|it| !it.is_empty()),

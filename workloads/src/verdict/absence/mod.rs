@@ -19,4 +19,4 @@ pub(crate) use rate::Rate;
 pub(crate) use required::Required;
 
 #[cfg(test)]
-pub(crate) use outcome::Failure;
+pub(crate) use outcome::Reproduction;

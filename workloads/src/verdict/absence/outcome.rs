@@ -31,7 +31,7 @@ impl From<Recurrence> for Observation {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Recurrence {
-    Failed(Failure),
+    Failed(Reproduction),
     Passed,
     /// The run has only these other symptoms. It went on after them, so they hid nothing.
     PassedDespite(Vec<Signature>),
@@ -46,7 +46,7 @@ pub(crate) enum Recurrence {
 
 /// A run in which the finding came back.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Failure {
+pub(crate) struct Reproduction {
     /// The patterns of the files that were lost before.
     pub(crate) lost_files: Vec<String>,
     pub(crate) others: Vec<Signature>,
@@ -65,7 +65,7 @@ impl Recurrence {
         let others = Vec::from_iter(findings.iter().filter(is_other).map(|it| it.signature.symptom()));
         if let Some(same) = findings.iter().find(|it| is_bug(it)) {
             let lost_files = same.circumstances.lost_files.clone();
-            return Self::Failed(Failure { lost_files, others });
+            return Self::Failed(Reproduction { lost_files, others });
         }
         match (checked, others.is_empty()) {
             (Ok(()), true) => Self::Passed,
@@ -86,9 +86,9 @@ impl Recurrence {
     /// The run's symptoms besides the finding's, without those of known bugs.
     pub(crate) fn others(&self) -> &[Signature] {
         match self {
-            Self::Failed(Failure { others, .. }) | Self::PassedDespite(others) | Self::AnotherBug(others) => {
-                others
-            }
+            Self::Failed(Reproduction { others, .. })
+            | Self::PassedDespite(others)
+            | Self::AnotherBug(others) => others,
             Self::Passed | Self::Missed(_) | Self::Inconclusive(_) | Self::Broken(_) => &[],
         }
     }

@@ -21,7 +21,7 @@ const HURRIED: Terms<'static> = Terms {
 fn observed(fails: bool, reached: &[&str]) -> Observation {
     Observation {
         outcome: if fails {
-            Recurrence::Failed(Failure::default())
+            Recurrence::Failed(Reproduction::default())
         } else {
             Recurrence::Passed
         },
