@@ -38,12 +38,12 @@ pub(crate) use faults::is_fault;
 pub(crate) use faults::{LeftOut, fuse_error, is_fault_of, killed, simulates_disk};
 pub(crate) use fit::{prefers_write_once, unsupported_by};
 pub(crate) use scope::{exclusions, is_in_scope, is_workload, promises_recovery};
+pub(crate) use spec::cluster::{ClusterKind, ClusterName};
 pub(crate) use spec::flags::command_on;
 pub(crate) use spec::jobs::{JobOptions, Privilege, require_lab};
 pub(crate) use spec::placement::Placement;
-pub(crate) use spec::{
-    ClusterKind, ClusterName, Flag, LONGEST_LOAD, RunSpec, duration, latest, text, workload,
-};
+pub(crate) use spec::values::{duration, latest, workload};
+pub(crate) use spec::{Flag, LONGEST_LOAD, RunSpec, text};
 
 /// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
 pub(crate) const RECOVERY_LIMIT: Duration = Duration::from_secs(60);

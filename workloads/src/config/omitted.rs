@@ -4,7 +4,8 @@ use anyhow::anyhow;
 use nemesis::plan::specs_named;
 
 use super::fit::prefers_write_once;
-use super::spec::{Flag, RunSpec, workload};
+use super::spec::values::workload;
+use super::spec::{Flag, RunSpec};
 use super::storm;
 use crate::generator::Arrivals;
 use crate::simulation::Simulation;

@@ -1,10 +1,12 @@
-//! The description of a run, which is also the flags of `run`, and the value parsers that all commands share.
+//! The description of a run, which is also the flags of `run`.
 
+pub(super) mod cluster;
 pub(super) mod flags;
 pub(super) mod jobs;
 pub(super) mod placement;
 mod stored;
 pub(crate) mod text;
+pub(super) mod values;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,6 +29,8 @@ use crate::simulation::Branch;
 use crate::system::planted_bugs::Bug;
 use crate::system::{DurationRange, WEEK, is_plain_name};
 use crate::workload::{AnyWorkload, Phase, Reserved, Weighed, Workload};
+use cluster::{ClusterKind, ClusterName};
+use values::{count, duration, latency, positive, workload};
 
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
 pub(crate) const LONGEST_LOAD: Duration = Duration::from_secs(300);
@@ -37,29 +41,6 @@ pub(super) const LOAD: &str = "Load";
 pub(super) const CLUSTER: &str = "Cluster";
 pub(super) const CHECKING: &str = "Checking and results";
 const SIMULATION: &str = "Simulation";
-
-/// A value of `--cluster`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum ClusterName {
-    /// Local processes in Linux namespaces; needs no root and no other software.
-    Lab,
-    /// The containers of docker-compose.yml; needs Docker, and root for iptables.
-    Docker,
-    /// Plain processes behind TCP proxies; needs no namespaces, and has fewer faults
-    Loopback,
-    /// The containers of your own --compose-file; needs the same
-    Compose,
-    /// The existing pods of --namespace and --selector; needs kubectl
-    Kubernetes,
-}
-
-/// Whether the nodes are local processes or containers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClusterKind {
-    Lab,
-    Docker,
-}
 
 /// A flag whose default depends on the system file or on other flags, or which a hunt varies. Its name is the flag's id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -381,45 +362,5 @@ impl RunSpec {
             true => self.time_limit.max(self.extend_to.unwrap_or(LONGEST_LOAD)),
             false => self.time_limit,
         }
-    }
-}
-
-/// The latest run in the results directory: that of `ORDEAL_STORE`, or the default.
-pub(crate) fn latest() -> PathBuf {
-    let store = std::env::var_os("ORDEAL_STORE").unwrap_or_else(|| "store".into());
-    PathBuf::from(store).join("latest")
-}
-
-/// A built-in workload, or one that the system file must define.
-pub(crate) fn workload(name: &str) -> Result<AnyWorkload, String> {
-    let own = || is_plain_name(name).then(|| AnyWorkload::own(name));
-    (Workload::named(name).map(AnyWorkload::BuiltIn).or_else(own))
-        .ok_or_else(|| "unknown workload; see `workloads list`".to_owned())
-}
-
-/// A [`Span`] above zero and of at most a week.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    match text.parse::<Span>().map_err(|error| error.to_string())? {
-        Span(duration) if !duration.is_zero() && duration <= WEEK => Ok(duration),
-        _ => Err("it must be above 0 and at most a week".to_owned()),
-    }
-}
-
-pub(crate) fn positive(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(rate) if rate.is_finite() && rate > 0.0 && rate <= 1e6 => Ok(rate),
-        _ => Err("it must be a number above 0, at most 1000000".to_owned()),
-    }
-}
-
-fn count(most: u64) -> RangedU64ValueParser<usize> {
-    (1..=most).into()
-}
-
-/// The kernel counts twenty times a latency in 32 bits of microseconds.
-fn latency(text: &str) -> Result<Duration, String> {
-    match text.parse::<Span>().map_err(|error| error.to_string())? {
-        Span(latency) if latency <= Duration::from_secs(120) => Ok(latency),
-        _ => Err("it must be at most 2m".to_owned()),
     }
 }

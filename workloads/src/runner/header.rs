@@ -3,7 +3,7 @@
 use checker::broker::QueuePromise;
 use checker::history::Header;
 
-use super::{GREATEST_RATE, Run, analyze};
+use super::{GREATEST_RATE, Run};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::metadata::{RunMetadata, kernel};
 use crate::analysis::{
@@ -18,6 +18,9 @@ use crate::workload::AnyWorkload;
 
 /// The fraction of the planned operations that must succeed for the run to be conclusive.
 const LEAST_SHARE: f64 = 0.02;
+
+/// The field of a history's header that says what the kind of cluster could not test.
+pub(super) const NOT_TESTED: &str = "not-tested";
 
 impl Run<'_> {
     pub(super) fn header(&self) -> Header {
@@ -66,7 +69,7 @@ impl Run<'_> {
         }
         if config.is_on_loopback() {
             let note = format!("This run did not test {NOT_ON_LOOPBACK}: {}", loopback_reason());
-            header.other.insert(analyze::NOT_TESTED.to_owned(), note.into());
+            header.other.insert(NOT_TESTED.to_owned(), note.into());
         }
         if self.cluster.has_different_addresses() {
             (header.other).insert(DIFFERENT_ADDRESSES.to_owned(), true.into());

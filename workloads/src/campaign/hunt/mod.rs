@@ -16,6 +16,7 @@ mod experiment;
 mod faults;
 mod functions;
 mod holds;
+mod lines;
 mod load;
 mod load_spec;
 mod observe;
@@ -38,6 +39,7 @@ mod timeline;
 mod timeouts;
 mod triggered;
 mod vary;
+mod verdict;
 mod walks;
 
 use std::collections::BTreeSet;
@@ -625,7 +627,7 @@ impl RunningHunt<'_> {
         );
         let is_untried = !sizes.is_empty() && !sizes.contains(&experiment.nodes);
         let job = Job {
-            label: summary::label(&experiment),
+            label: super::hunt::lines::label(&experiment),
             spec: Some(config.spec.clone()),
             estimate: search.cost(&experiment),
             timeout: timeout_of(&config),
@@ -719,7 +721,10 @@ impl RunningHunt<'_> {
         self.broken = if entry.is_broken() { self.broken + 1 } else { 0 };
         self.journal.keep(entry.clone())?;
         started::remove(self.out, &entry.experiment);
-        nemesis::say!("{}", summary::line(self.journal.entries().len(), &entry));
+        nemesis::say!(
+            "{}",
+            super::hunt::lines::line(self.journal.entries().len(), &entry)
+        );
         self.tidy(&entry);
         let summary = self.summary();
         if let Some(folder) = entry

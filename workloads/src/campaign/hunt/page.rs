@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::functions;
-use super::summary::{HuntVerdict, Summary, result};
+use super::lines::result;
+use super::summary::Summary;
+use super::verdict::HuntVerdict;
 use crate::record::redacted::write_report;
 use crate::report::{Escaped, STYLE, document, markdown};
 

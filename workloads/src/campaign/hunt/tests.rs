@@ -12,7 +12,7 @@ use super::executed::Suspect;
 use super::experiment::Scenario;
 use super::faults::{is_damage, killed, plain, target};
 use super::schedule::List;
-use super::summary::HuntVerdict;
+use super::verdict::HuntVerdict;
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::cli::{Command, Parsed};
@@ -27,11 +27,11 @@ fn hunt(flags: &str) -> Result<Hunt> {
 }
 
 fn verdict(past: &[Entry], has_faults: bool, end: End) -> (HuntVerdict, String) {
-    let gaps = summary::Gaps {
+    let gaps = verdict::Gaps {
         has_faults,
-        ..summary::Gaps::default()
+        ..verdict::Gaps::default()
     };
-    let (grade, sentence) = summary::verdict(past, None, &gaps, end);
+    let (grade, sentence) = verdict::verdict(past, None, &gaps, end);
     (grade.into(), sentence)
 }
 

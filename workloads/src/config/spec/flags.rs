@@ -9,7 +9,8 @@ use clap::{ArgMatches, Args, FromArgMatches, ValueEnum};
 use nemesis::os::shell::quoted;
 use serde_json::Value;
 
-use super::{ClusterName, Flag, RunSpec};
+use super::cluster::ClusterName;
+use super::{Flag, RunSpec};
 use crate::system::scenario::PREFIX;
 
 /// The flags that a command shows even with their default values, which another system file may change.

@@ -8,7 +8,8 @@ use clap::{Args, ValueEnum};
 use nemesis::Ability;
 use nemesis::backend::lab::Net;
 
-use super::{ClusterKind, duration};
+use super::cluster::ClusterKind;
+use super::values::duration;
 use crate::config::Settings;
 
 /// Flags of `soak`, `matrix` and `hunt`.

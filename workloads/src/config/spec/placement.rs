@@ -9,7 +9,8 @@ use nemesis::backend::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
 use serde::{Deserialize, Serialize};
 
-use super::{CLUSTER, ClusterKind, ClusterName, Flag, RunSpec, text};
+use super::cluster::{ClusterKind, ClusterName};
+use super::{CLUSTER, Flag, RunSpec, text};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{ClusterSpec, External, Isolation, LabNetwork, Project, parse_endpoint};
 use crate::system::{DriverKind, System};

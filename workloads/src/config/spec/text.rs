@@ -79,7 +79,7 @@ impl Text for AnyWorkload {
     }
 
     fn from_text(text: &str) -> Result<Self> {
-        super::workload(text).map_err(Error::msg)
+        super::values::workload(text).map_err(Error::msg)
     }
 }
 

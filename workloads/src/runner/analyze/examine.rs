@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 
-use super::NOT_TESTED;
 use crate::analysis::Timeline;
 use crate::analysis::metadata::RunMetadata;
 use crate::exercise::Script;
 use crate::explain::Diagnosis;
 use crate::judge::{Checked, Exercised, Judgement, violation};
 use crate::report::{AnomalyRecord, Details, OnsetDetails};
+use crate::runner::header::NOT_TESTED;
 use crate::runner::signals::Signals;
 use crate::runner::{control, follow_up};
 use crate::{logs, simulation};

@@ -27,9 +27,6 @@ use examine::{Examined, examine};
 use run_info::run_info;
 use save::{OUTPUTS, complain_unsaved, save};
 
-/// The field of a history's header that says what the kind of cluster could not test.
-pub(super) const NOT_TESTED: &str = "not-tested";
-
 /// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
 /// 0 valid, 1 invalid, 2 unknown. A run that has just ended passes its record of the `disks`, if it has one.
 ///
