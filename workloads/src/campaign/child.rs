@@ -21,7 +21,7 @@ use tokio::sync::{Notify, watch};
 use crate::config::RunSpec;
 use crate::record::folder::{Links, SLOT, in_memory};
 use crate::runner::DEADLINE;
-use crate::runner::signals::TerminationSignals;
+use crate::runner::process::signals::TerminationSignals;
 use crate::verdict::Grade;
 
 use super::job::{Job, Jobs};

@@ -214,7 +214,7 @@ Examples:
     #[command(hide = true, name = crate::simulation::IN_GUEST)]
     InGuest,
     /// The process that starts the controls of a run
-    #[command(hide = true, name = crate::runner::control::HELPER)]
+    #[command(hide = true, name = crate::runner::analyze::control::HELPER)]
     Control,
     /// A run that another command has started, with its spec on the standard input
     #[command(hide = true, name = RunSpec::SUBCOMMAND)]

@@ -58,7 +58,7 @@ use crate::record::origin;
 use crate::record::owned;
 use crate::record::redacted::{remember, write_report};
 use crate::record::system_files::{missing_paths, with_packed_scripts};
-use crate::runner::signals::TerminationSignals;
+use crate::runner::process::signals::TerminationSignals;
 use crate::verdict::Grade;
 pub(crate) use args::CrashArgs;
 pub(crate) use cluster::NO_SCENARIO;

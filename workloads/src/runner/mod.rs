@@ -5,58 +5,20 @@
 //! history, write the report. Ctrl-C stops the cluster at any point and briefly checks the history so far. A second
 //! Ctrl-C exits the program, which also ends the lab.
 
-mod absent;
-mod analyze;
-mod assertions;
-mod attempts;
-mod audit;
-mod backoff;
-mod capture;
-mod catch_up;
-mod checks;
-pub(crate) mod control;
-mod convergence;
-mod disk_capture;
+pub(crate) mod analyze;
+mod clients;
 mod driver;
-mod events;
 mod exercise;
-mod faults;
-mod file_limit;
 mod final_phase;
-mod follow_up;
-mod function_points;
-mod header;
-mod held_fsync;
-mod inspector;
-mod json;
-mod leader_probe;
+mod launch;
 mod load;
-mod log_tail;
-mod named;
-mod node_data;
-mod node_logs;
-mod observer;
-mod online;
-mod pacing;
 pub(crate) mod player;
-mod pods;
-mod points;
-mod probes;
-pub(crate) mod progress;
-mod pulse;
+mod policy;
+pub(crate) mod process;
 mod recording;
-mod rereads;
-mod scheduling;
-mod sides;
-pub(crate) mod signals;
-mod simulated;
-mod steering;
-mod storm;
-mod takeover;
-mod timer;
-mod workers;
 
-pub(crate) use points::{UNTRIED_FILE, Untried, mark_as_tried};
+pub(crate) use launch::simulated::{guest_inputs, run_to_stop};
+pub(crate) use policy::points::{UNTRIED_FILE, Untried, mark_as_tried};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -75,16 +37,20 @@ use crate::simulation::guest;
 use crate::system::Clients;
 use crate::workload::AnyWorkload;
 use analyze::{closing_line, conclude, report_is_in};
-use inspector::Inspector;
-use progress::Live;
-use pulse::Pulse;
+use analyze::{control, node_data};
+use clients::workers::Workers;
+use driver::events;
+use launch::{pods, simulated};
+use process::progress::Live;
+use process::pulse::Pulse;
+use process::signals::Signals;
+use process::{file_limit, signals};
 use recording::Recording;
-use signals::Signals;
-use workers::Workers;
+use recording::inspector::Inspector;
+use recording::{disk_capture, probes};
 
 pub(crate) use analyze::analyze;
 pub(crate) use recording::DEADLINE;
-pub(crate) use simulated::{guest_inputs, run_to_stop};
 
 /// How long a node may go without a successful final read. The final reads as a whole get this long, or as long as the
 /// load if that is longer, since a long load writes more keys.

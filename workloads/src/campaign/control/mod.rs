@@ -18,7 +18,7 @@ use crate::config::schedule::Schedule;
 use crate::config::{RunSpec, Settings};
 use crate::finding::{Contrast, Control};
 use crate::judge::Request;
-use crate::runner::control::{save, save_contrast};
+use crate::runner::analyze::control::{save, save_contrast};
 use crate::verdict::Grade;
 
 /// Serves the requests of the run whose spec is on the standard input.

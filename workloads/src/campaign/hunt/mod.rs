@@ -6,41 +6,15 @@
 //! reproduces without the hunt.
 
 mod args;
-mod avoid;
-mod bursts;
-mod chain;
 mod crash;
-mod described;
-mod executed;
-mod experiment;
-mod faults;
-mod functions;
-mod holds;
-mod lines;
-mod load;
-mod load_spec;
-mod observe;
-mod pace;
-mod page;
+mod plans;
 mod pods;
-mod reach;
-mod runnable;
-mod scenarios;
-mod schedule;
+mod report;
+mod runs;
 mod search;
 mod space;
-mod started;
-mod storms;
-mod summary;
-mod table;
 #[cfg(test)]
 mod tests;
-mod timeline;
-mod timeouts;
-mod triggered;
-mod vary;
-mod verdict;
-mod walks;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -67,14 +41,17 @@ use crate::verdict::company::Review;
 use crate::verdict::search::End;
 use crate::workload::AnyWorkload;
 use crash::{CrashStage, Moment};
-use executed::Executed;
-use experiment::{Entry, Experiment, Faults};
-use observe::{Behaviours, Observation};
-use scenarios::{DEFAULT_RUN, DEFAULT_SHARE};
+use plans::scenarios::{DEFAULT_RUN, DEFAULT_SHARE};
+use plans::timeline::whole_millis;
+use plans::{chain, holds};
+use report::summary::Summary;
+use report::{functions, page};
+use runs::executed::Executed;
+use runs::experiment::{Entry, Experiment, Faults};
+use runs::observe::{Behaviours, Observation};
+use runs::started;
 use search::Search;
 use space::Space;
-use summary::Summary;
-use timeline::whole_millis;
 
 /// As long as no run has had a verdict, the hunt gives up after this many runs.
 const BROKEN_AT_FIRST: usize = 3;
@@ -627,7 +604,7 @@ impl RunningHunt<'_> {
         );
         let is_untried = !sizes.is_empty() && !sizes.contains(&experiment.nodes);
         let job = Job {
-            label: super::hunt::lines::label(&experiment),
+            label: report::lines::label(&experiment),
             spec: Some(config.spec.clone()),
             estimate: search.cost(&experiment),
             timeout: timeout_of(&config),
@@ -721,10 +698,7 @@ impl RunningHunt<'_> {
         self.broken = if entry.is_broken() { self.broken + 1 } else { 0 };
         self.journal.keep(entry.clone())?;
         started::remove(self.out, &entry.experiment);
-        nemesis::say!(
-            "{}",
-            super::hunt::lines::line(self.journal.entries().len(), &entry)
-        );
+        nemesis::say!("{}", report::lines::line(self.journal.entries().len(), &entry));
         self.tidy(&entry);
         let summary = self.summary();
         if let Some(folder) = entry

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::{Hunt, page};
+use super::Hunt;
+use super::report::page;
 use crate::campaign::kubernetes::{Inputs, Order, Remote, in_pod};
 use crate::campaign::{Attempts, Edition, Journal, Ran, STOPPED, Tally, Trial, Verdict, bound, soak};
 use crate::config::{JobOptions, Privilege, require_lab};

@@ -8,11 +8,11 @@ use nemesis::fault::{DiskFault, During, Event, Meanwhile, StormPart};
 use nemesis::plan::FaultStep;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 
-use super::executed::Suspect;
-use super::experiment::Scenario;
-use super::faults::{is_damage, killed, plain, target};
-use super::schedule::List;
-use super::verdict::HuntVerdict;
+use super::report::verdict::HuntVerdict;
+use super::runs::executed::Suspect;
+use super::runs::experiment::Scenario;
+use super::search::schedule::List;
+use super::space::faults::{is_damage, killed, plain, target};
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::cli::{Command, Parsed};

@@ -2,15 +2,15 @@
 
 use anyhow::Result;
 
+use super::{control, follow_up};
 use crate::analysis::Timeline;
 use crate::analysis::metadata::RunMetadata;
 use crate::exercise::Script;
 use crate::explain::Diagnosis;
 use crate::judge::{Checked, Exercised, Judgement, violation};
 use crate::report::{AnomalyRecord, Details, OnsetDetails};
-use crate::runner::header::NOT_TESTED;
-use crate::runner::signals::Signals;
-use crate::runner::{control, follow_up};
+use crate::runner::process::signals::Signals;
+use crate::runner::recording::header::NOT_TESTED;
 use crate::{logs, simulation};
 
 /// A judged run, with its explanations.

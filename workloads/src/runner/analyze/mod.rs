@@ -3,7 +3,11 @@
 //! A run that has just ended is checked by the same code as one that is analyzed again later, because all input comes
 //! from the run's folder: `history.jsonl`, the nodes' logs, and the records of its controls and its simulation.
 
+pub(crate) mod control;
 mod examine;
+pub(super) mod follow_up;
+pub(super) mod json;
+pub(super) mod node_data;
 mod run_info;
 mod save;
 
@@ -16,7 +20,7 @@ use checker::ModelName;
 use checker::history::History;
 use nemesis::os::out::one_line;
 
-use super::signals::Signals;
+use super::process::signals::Signals;
 use crate::judge;
 use crate::record::disks::DiskRecord;
 use crate::record::{owned, program_copy, redacted, results};
@@ -62,9 +66,9 @@ pub(super) fn conclude(
         analysis: checked.analysis(),
         run: &run,
     };
-    examined.details.exhibits = super::capture::exhibits(dir, &input, &examined.details, signals);
+    examined.details.exhibits = super::recording::capture::exhibits(dir, &input, &examined.details, signals);
     if let Some(diagnosis) = &mut examined.details.diagnosis {
-        diagnosis.life = super::disk_capture::life(dir, &input, diagnosis, disks);
+        diagnosis.life = super::recording::disk_capture::life(dir, &input, diagnosis, disks);
     }
     let (assessment, brief) = (
         &examined.details.assessment,

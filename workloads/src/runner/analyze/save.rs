@@ -8,6 +8,7 @@ use checker::Analysis;
 use checker::history::Nanos;
 
 use super::examine::Examined;
+use super::json;
 use crate::analysis::{Conduct, Coverage};
 use crate::exercise::script_file;
 use crate::explain::Diagnosis;
@@ -17,7 +18,6 @@ use crate::record::redacted::{remember, write_report};
 use crate::record::results;
 use crate::record::results::Violation;
 use crate::report::{self, Brief, Details, ReportInput};
-use crate::runner::json;
 use crate::verdict::Validity;
 
 type Results<'a> =

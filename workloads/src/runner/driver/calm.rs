@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{Driver, TICK, recovery};
 use crate::analysis::Note;
-use crate::runner::checks;
-use crate::runner::pacing::{JUST_NOW, SETTLE};
+use crate::runner::clients::checks;
+use crate::runner::policy::pacing::{JUST_NOW, SETTLE};
 
 /// Writes that the system should acknowledge between two faults, so that each fault has new data to lose.
 const FRESH_WRITES: u64 = 10;

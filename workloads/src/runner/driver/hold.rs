@@ -19,9 +19,9 @@ use super::storm::{Storm, wait};
 use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
 use crate::runner::UNTRIED_FILE;
-use crate::runner::function_points::FunctionSweep;
-use crate::runner::pacing::whole_millis;
-use crate::runner::takeover::SHORTEST_GAP;
+use crate::runner::policy::function_points::FunctionSweep;
+use crate::runner::policy::pacing::whole_millis;
+use crate::runner::policy::takeover::SHORTEST_GAP;
 
 /// How long a node gets to act on an event that it has just reported, or that has just reached it.
 const SETTLE: Duration = Duration::from_millis(300);

@@ -11,7 +11,7 @@ use super::{Driver, TICK};
 use crate::analysis::{NEEDS_REPAIR, Note};
 use crate::config::{killed, storm};
 use crate::finding::fault_kind;
-use crate::runner::audit::{Obstacle, Occasion, Progress};
+use crate::runner::policy::audit::{Obstacle, Occasion, Progress};
 
 /// How long the first fault may be delayed to measure the widths. The delay is also capped at a sixth of the load's
 /// time limit.

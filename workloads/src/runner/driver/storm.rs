@@ -11,10 +11,10 @@ use super::Driver;
 use super::interpreter::Stage;
 use crate::config::schedule::Turn;
 use crate::config::storm::{ROUNDS, STEP_DOWN};
-use crate::runner::pacing::whole_millis;
-use crate::runner::storm::rounds::{Change, Progress, Round, Rounds};
-use crate::runner::storm::saves::Saves;
-use crate::runner::takeover::SHORTEST_GAP;
+use crate::runner::policy::pacing::whole_millis;
+use crate::runner::policy::storm::rounds::{Change, Progress, Round, Rounds};
+use crate::runner::policy::storm::saves::Saves;
+use crate::runner::policy::takeover::SHORTEST_GAP;
 
 /// A storm of fewer rounds is incomplete.
 const FEWEST_ROUNDS: u32 = 3;

@@ -9,10 +9,10 @@ use nemesis::fault::{Event, Outcome, Trigger};
 use nemesis::{FaultKind, FaultSpec, Span};
 
 use super::Driver;
+use super::events::Fired;
 use super::interpreter::{ALL, Stage, runs_in_background};
 use super::turns::fault_step;
 use crate::config::schedule::Turn;
-use crate::runner::events::Fired;
 
 /// Minimum downtime of a node to provoke a log line: long enough that it needs a snapshot to catch up.
 const LONG_ABSENCE: Duration = Duration::from_secs(3);

@@ -11,9 +11,9 @@ use super::interpreter::{Stage, runs_in_background};
 use crate::analysis::Note;
 use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
-use crate::runner::absent;
-use crate::runner::pacing::{Action, Ended, JUST_NOW};
-use crate::runner::takeover::Before;
+use crate::runner::policy::absent;
+use crate::runner::policy::pacing::{Action, Ended, JUST_NOW};
+use crate::runner::policy::takeover::Before;
 use crate::simulation::guest;
 
 /// A fault that needs a leader waits for one for the fault's own duration plus this much.

@@ -18,8 +18,9 @@ use crate::cluster::{Cluster, programs_folder};
 use crate::config::{Settings, rebuilds};
 use crate::exercise::{DUMP, Dump, EXERCISE, Mark, Owner, REQUEST, Request, Response, round_prefix};
 use crate::generator::Invocation;
-use crate::runner::workers::Workers;
-use crate::runner::{Recording, Run, control};
+use crate::runner::analyze::control;
+use crate::runner::clients::workers::Workers;
+use crate::runner::{Recording, Run};
 use crate::system::{Clients, Outcome};
 
 /// How long to keep retrying when the cluster refuses to undo a fault, and the delay between attempts.

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::workers::Workers;
+use super::clients::workers::Workers;
 use super::{Recording, Run};
 use crate::analysis::Note;
 use crate::exercise::Script;

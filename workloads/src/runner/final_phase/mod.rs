@@ -1,5 +1,7 @@
 //! The final phase of a run: heals, audits the recovery, reads every key through every node, and compares the replicas.
 
+pub(super) mod catch_up;
+pub(super) mod convergence;
 mod heal;
 mod reads;
 
@@ -9,10 +11,10 @@ use anyhow::Result;
 use checker::history::Nanos;
 use tokio::sync::watch;
 
+use super::clients::workers::Workers;
 use super::driver::Driver;
-use super::pacing::Pacing;
+use super::policy::pacing::Pacing;
 use super::recording::Recording;
-use super::workers::Workers;
 use super::{BRIEF, READY_AGAIN, Run};
 use crate::analysis::{Note, Violated};
 use crate::generator::Invocation;

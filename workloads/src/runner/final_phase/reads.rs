@@ -11,15 +11,16 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::Healed;
+use super::catch_up::CatchUp;
+use super::convergence;
 use crate::analysis::consistency::Consistency;
 use crate::analysis::rule::Settling;
 use crate::analysis::{Conduct, Violated, missing_commits};
 use crate::generator::{FinalReads, Invocation};
 use crate::record::recorder::Recorder;
-use crate::runner::catch_up::CatchUp;
-use crate::runner::pacing::Pacing;
-use crate::runner::workers::Workers;
-use crate::runner::{BRIEF, FINAL_READS, READ_AGAIN, Run, convergence};
+use crate::runner::clients::workers::Workers;
+use crate::runner::policy::pacing::Pacing;
+use crate::runner::{BRIEF, FINAL_READS, READ_AGAIN, Run};
 use crate::simulation::guest;
 use crate::workload::{BROKER, Drain};
 

@@ -7,16 +7,16 @@ use nemesis::{FaultSpec, Span};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
+use super::load::Style;
+use super::schedule::Tries;
 use super::{Item, Search};
-use crate::campaign::hunt::chain::{Chain, Link};
-use crate::campaign::hunt::experiment::{Experiment, Faults, Random, Scenario};
-use crate::campaign::hunt::faults::{FaultSet, plain};
-use crate::campaign::hunt::load::{self, Style};
-use crate::campaign::hunt::pace::Pace;
-use crate::campaign::hunt::schedule::Tries;
+use super::{avoid, load, vary};
+use crate::campaign::hunt::plans::chain::{Chain, Link};
+use crate::campaign::hunt::plans::timeline::{Timeline, log_uniform, whole_millis};
+use crate::campaign::hunt::runs::experiment::{Experiment, Faults, Random, Scenario};
+use crate::campaign::hunt::runs::pace::Pace;
 use crate::campaign::hunt::space::Supported;
-use crate::campaign::hunt::timeline::{Timeline, log_uniform, whole_millis};
-use crate::campaign::hunt::{avoid, vary};
+use crate::campaign::hunt::space::faults::{FaultSet, plain};
 use crate::config::storm;
 use crate::system::vary::Params;
 

@@ -1,12 +1,12 @@
 //! The sizes, workloads and scenarios that are still worth a run.
 
 use super::Search;
-use crate::campaign::hunt::avoid;
-use crate::campaign::hunt::experiment::{Entry, Experiment, Scenario};
-use crate::campaign::hunt::faults::FaultSet;
-use crate::campaign::hunt::pace::Failover;
+use super::avoid;
+use super::table::Needs;
+use crate::campaign::hunt::runs::experiment::{Entry, Experiment, Scenario};
+use crate::campaign::hunt::runs::pace::Failover;
 use crate::campaign::hunt::space::Supported;
-use crate::campaign::hunt::table::Needs;
+use crate::campaign::hunt::space::faults::FaultSet;
 
 /// With `--keep-going`, a scenario is dropped after this many findings.
 const FINDINGS: usize = 3;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use super::Search;
-use crate::campaign::hunt::experiment::{Entry, Experiment, Scenario};
-use crate::campaign::hunt::faults::FaultSet;
-use crate::campaign::hunt::schedule::{List, Slot, Tries};
+use super::schedule::{List, Slot, Tries};
+use super::table::Sizes;
+use crate::campaign::hunt::runs::experiment::{Entry, Experiment, Scenario};
+use crate::campaign::hunt::space::faults::FaultSet;
 use crate::campaign::hunt::space::{Supported, nodes};
-use crate::campaign::hunt::table::Sizes;
 use crate::workload::Stress;
 
 /// How often a classic scenario is repeated while its runs are inconclusive.

@@ -3,21 +3,27 @@
 //! The first run measures the system. After it, `lists.rs` builds the entries of the three lists, the
 //! [scheduler](super::schedule) orders them, and `compose.rs` builds a run around the first one that fits.
 
+pub(super) mod avoid;
 mod compose;
 mod eligible;
 mod lists;
+pub(super) mod load;
+pub(super) mod schedule;
+pub(super) mod table;
+pub(super) mod vary;
 
 use std::time::Duration;
 
 use rand::SeedableRng;
 
 use super::args::HuntArgs;
-use super::experiment::{Entry, Experiment, Random, Scenario};
-use super::load::{self, Style};
-use super::pace::Pace;
-use super::schedule::{self, List};
+use super::runs::experiment::{Entry, Experiment, Random, Scenario};
+use super::runs::pace::Pace;
+use super::search::{load, schedule};
 use super::space::Space;
 pub(super) use lists::Item;
+use load::Style;
+use schedule::List;
 
 /// How much faster than real time an idle guest is assumed to run.
 const IDLE_SPEEDUP: u32 = 100;

@@ -13,8 +13,8 @@ use super::stage::{Action, Active, Mark};
 use super::{ALL, Chosen, Driver, RETRY, Stage};
 use crate::analysis::Note;
 use crate::config::storm::STEP_DOWN;
-use crate::runner::sides::returning;
-use crate::runner::takeover::Before;
+use crate::runner::policy::sides::returning;
+use crate::runner::policy::takeover::Before;
 use crate::simulation::guest;
 
 /// Whether a fault is an action that later steps need not wait for. A pod's deletion keeps the nemesis locked, which

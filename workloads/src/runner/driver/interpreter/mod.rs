@@ -16,7 +16,7 @@ use super::recovery::CALM_START;
 use super::{Context, Driver};
 use crate::analysis::Note;
 use crate::config::schedule::Turn;
-use crate::runner::storm::traffic::Traffic;
+use crate::runner::policy::storm::traffic::Traffic;
 use crate::simulation::guest;
 pub(super) use faults::runs_in_background;
 use stage::Mark;

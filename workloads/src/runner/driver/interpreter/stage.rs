@@ -11,11 +11,11 @@ use nemesis::{Applied, ArmedHold, FaultId, FaultKind, FaultSpec, NodeId, Pending
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::runner::events::{Fired, Watcher};
-use crate::runner::observer::{Claim, Observer};
-use crate::runner::pacing::whole_millis;
-use crate::runner::storm::saves::Saves;
-use crate::runner::takeover::Before;
+use crate::runner::driver::events::{Fired, Watcher};
+use crate::runner::policy::observer::{Claim, Observer};
+use crate::runner::policy::pacing::whole_millis;
+use crate::runner::policy::storm::saves::Saves;
+use crate::runner::policy::takeover::Before;
 
 /// All times are on the run's clock.
 #[derive(Default)]

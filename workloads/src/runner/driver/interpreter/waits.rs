@@ -7,7 +7,7 @@ use nemesis::fault::{Event, Trigger};
 use nemesis::{NodeId, Span, Target};
 
 use super::{Chosen, Driver, Mark, Stage};
-use crate::runner::takeover::SHORTEST_GAP;
+use crate::runner::policy::takeover::SHORTEST_GAP;
 
 /// How often a condition is checked.
 const POLL: Duration = Duration::from_millis(2);

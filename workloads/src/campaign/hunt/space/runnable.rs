@@ -1,0 +1,48 @@
+//! Which of the user's and the built-in scenarios a hunt can run.
+
+use nemesis::FaultSpec;
+
+use super::faults::{FaultSet, Runnable};
+use crate::config::{Flag, RunSpec, Settings};
+use crate::system::scenario::{PREFIX, built_in};
+
+/// Gives `set` the scenarios that the run `config` with this `spec` allows. Returns the user's other ones, each with
+/// the reason.
+pub(crate) fn add_scenarios(set: &mut FaultSet, spec: &RunSpec, config: &Settings) -> Vec<(String, String)> {
+    let (system, mut refused) = (&config.system, Vec::new());
+    let runnable = |name: &String, is_allowed: &dyn Fn(&FaultSpec) -> bool| {
+        let mut spec = spec.clone();
+        spec.give(Flag::Nemesis).nemesis = vec![format!("{PREFIX}{name}")];
+        spec.give(Flag::Workload).workload = config.workload;
+        let run = Settings::for_system(system.clone(), &spec).map_err(|error| format!("{error:#}"))?;
+        let script = run
+            .families
+            .iter()
+            .flatten()
+            .find_map(|it| Some((it, it.script()?)));
+        let (fault, script) = script.ok_or("this cluster gets no faults")?;
+        match fault.scripted().find(|it| !is_allowed(it)) {
+            Some(fault) => Err(format!("`{fault}` is excluded")),
+            None => Ok(Runnable {
+                name: name.clone(),
+                steps: script.repeat.saturating_mul(script.steps.len() as u32),
+            }),
+        }
+    };
+    let mut own = Vec::new();
+    for name in system.scenarios.keys() {
+        match runnable(name, &|fault| set.permits(fault)) {
+            Ok(scenario) => own.push(scenario),
+            Err(why) => refused.push((format!("scenario {name}"), why)),
+        }
+    }
+    // The built-in ones await a new leader. They use only faults that the hunt has anyway.
+    let names = built_in()
+        .into_keys()
+        .filter(|name| !system.scenarios.contains_key(name));
+    let names = names.filter(|_| config.promises_failover() && set.nodes >= 3 && set.roles.is_empty());
+    let built_in =
+        Vec::from_iter(names.filter_map(|name| runnable(&name, &|it| set.all().contains(it)).ok()));
+    (set.own_scenarios, set.built_in_scenarios) = (own, built_in);
+    refused
+}
