@@ -38,9 +38,15 @@ COPY support support
 COPY kvnode/Cargo.toml kvnode/
 COPY nemesis/Cargo.toml nemesis/
 COPY workloads/Cargo.toml workloads/
+COPY workloads/cluster/Cargo.toml workloads/cluster/
+COPY workloads/crash/Cargo.toml workloads/crash/
 COPY workloads/drivers/Cargo.toml workloads/drivers/
+COPY workloads/judge/Cargo.toml workloads/judge/
+COPY workloads/model/Cargo.toml workloads/model/
+COPY workloads/report/Cargo.toml workloads/report/
+COPY workloads/runner/Cargo.toml workloads/runner/
 RUN set -eu; \
-    for crate in checker kvnode nemesis workloads workloads/drivers; do \
+    for crate in checker kvnode nemesis workloads workloads/*/; do \
         mkdir -p $crate/src; \
         echo 'fn main() {}' >$crate/src/main.rs; \
         : >$crate/src/lib.rs; \

@@ -30,7 +30,7 @@
 #define SLOW_ONE_IN 20
 #define SLOW_FACTOR 10
 
-/* The runner's system call. workloads/src/simulation/guest.rs describes the requests. */
+/* The runner's system call. workloads/cluster/src/simulation/guest.rs describes the requests. */
 #define REQUEST_NR 0x4f52
 #define INTERFACE 1
 enum request { VERSION, PRELOAD, BEGIN, AWAIT_STOP, THAW, BRANCH, POWER_OFF, DISK_LATENCY };

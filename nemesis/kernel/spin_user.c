@@ -106,7 +106,7 @@ static int examine(struct mm_id *mm, struct stub_data *stub)
 	return 0;
 }
 
-/* Adds a line to the kernel's log on the host. workloads/src/simulation/spin.rs reads it. */
+/* Adds a line to the kernel's log on the host. workloads/cluster/src/simulation/spin.rs reads it. */
 static void report(const char *event)
 {
 	const char *words[] = { "thread ", event, " ", "node", " ", "program", "\n" };

@@ -3,7 +3,7 @@
 //! An input is the messages of one connection, separated by `SEPARATOR`. The first byte of each holds its flags.
 #![no_main]
 
-#[path = "../../src/report/diagram/decode/mod.rs"]
+#[path = "../../report/src/report/diagram/decode/mod.rs"]
 mod decode;
 
 use libfuzzer_sys::fuzz_target;
@@ -32,20 +32,20 @@ mod messages {
     }
 }
 
-/// What the decoders use of `client`. The target has no .proto files.
-mod client {
-    #[derive(Debug)]
-    pub struct CallSide {
-        pub path: Option<String>,
-        pub is_response: Option<bool>,
-    }
+// What the decoders use of `ordeal_model`. The target has no .proto files.
+extern crate self as ordeal_model;
 
-    pub enum ProtoDecoder {}
+#[derive(Debug)]
+pub struct CallSide {
+    pub path: Option<String>,
+    pub is_response: Option<bool>,
+}
 
-    impl ProtoDecoder {
-        pub fn decode(&mut self, _: &CallSide, _: &[u8]) -> Option<String> {
-            None
-        }
+pub enum ProtoDecoder {}
+
+impl ProtoDecoder {
+    pub fn decode(&mut self, _: &CallSide, _: &[u8]) -> Option<String> {
+        None
     }
 }
 

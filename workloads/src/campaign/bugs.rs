@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 
+use ordeal_crash::findings as crash_findings;
+use ordeal_model::{Finding, KnownBug, Signature, principal, unseen};
+use ordeal_report::markdown;
+use ordeal_runner::command_on;
 use serde::Serialize;
 
 use super::experiment::findings_of;
-use crate::config::command_on;
-use crate::crash::findings as crash_findings;
-use crate::finding::{Finding, KnownBug, Signature, principal, unseen};
-use crate::report::markdown;
 
 /// The findings that have one cause, as far as is known.
 #[derive(Debug, Serialize)]

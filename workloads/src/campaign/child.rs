@@ -13,16 +13,12 @@ use nix::errno::Errno;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid, getppid};
+use ordeal_model::{Grade, Links, SLOT, in_memory};
+use ordeal_runner::{DEADLINE, RunSpec, TerminationSignals};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader, Split};
 use tokio::process::Command;
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, watch};
-
-use crate::config::RunSpec;
-use crate::record::folder::{Links, SLOT, in_memory};
-use crate::runner::DEADLINE;
-use crate::runner::process::signals::TerminationSignals;
-use crate::verdict::Grade;
 
 use super::job::{Job, Jobs};
 use super::results::{Results, Verdict};

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ordeal_runner::RunSpec;
 
 use super::stop::Stop;
-use crate::config::RunSpec;
 
 /// A run to start.
 #[derive(Debug, Clone, Default)]

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ordeal_model::results::Validity;
+use ordeal_model::{folders, functions, links_named, origin, owned, traffic};
+
 use super::Results;
-use crate::record::folder::{folders, links_named};
-use crate::record::results::Validity;
-use crate::record::{functions, origin, owned, traffic};
 
 /// The number of valid runs whose small files are kept. The oldest are deleted first.
 const VALID_RUNS: usize = 50;
@@ -108,7 +108,7 @@ mod tests {
         let stamp = r#"{"kind":"run","stamp":"of another folder","directory":"."}"#;
         fs::write(copy.join(origin::FILE), stamp).expect("written");
         fs::create_dir_all(store.join("exp/checkpoints")).expect("made");
-        crate::record::folder::link(store, "current", &unknown).expect("linked");
+        ordeal_model::link(store, "current", &unknown).expect("linked");
         sweep(store, &BTreeSet::from([known.clone()]));
         assert!(!unknown.exists() && fs::read_link(store.join("current")).is_err());
         assert!(store.join("exp/checkpoints").exists());

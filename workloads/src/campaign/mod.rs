@@ -45,12 +45,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use ordeal_cluster::sha256;
+use ordeal_model::program_copy::with_its_kind;
+use ordeal_model::{Bindings, System};
+use ordeal_runner::Settings;
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::binary::sha256;
-use crate::config::Settings;
-use crate::record::program_copy::with_its_kind;
-use crate::system::{Bindings, System};
 
 /// The settings and programs that all runs of one journal share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ordeal_model::Grade;
+use ordeal_runner::RunSpec;
 use serde::{Deserialize, Serialize};
 
 use super::{Ending, Ran, Results, Verdict};
-use crate::config::RunSpec;
-use crate::verdict::Grade;
 
 /// A finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

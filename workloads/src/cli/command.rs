@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use clap_complete::Shell;
+use ordeal_cluster::IN_POD;
+use ordeal_cluster::embedded_host::HostArgs;
+use ordeal_crash::CrashArgs;
+use ordeal_model::embedded;
+use ordeal_report::ServeArgs;
+use ordeal_runner::{RunSpec, duration, latest};
 
 use super::ci::{AnnotateArgs, BundleArgs};
 use super::export::ExportArgs;
@@ -19,12 +25,6 @@ use crate::campaign::matrix::MatrixArgs;
 use crate::campaign::reduce::ReduceArgs;
 use crate::campaign::replay::ReplayArgs;
 use crate::campaign::soak::SoakArgs;
-use crate::client::embedded::HostArgs;
-use crate::cluster::kubernetes::IN_POD;
-use crate::config::{RunSpec, duration, latest};
-use crate::crash::CrashArgs;
-use crate::serve::ServeArgs;
-use crate::system::embedded;
 
 /// The program's own help, which fits a terminal of 80 by 24 characters.
 const HELP: &str = "\
@@ -211,10 +211,10 @@ Examples:
     #[command(hide = true, name = IN_POD)]
     InPod,
     /// The first process of the guest of `--simulate`
-    #[command(hide = true, name = crate::simulation::IN_GUEST)]
+    #[command(hide = true, name = ordeal_cluster::IN_GUEST)]
     InGuest,
     /// The process that starts the controls of a run
-    #[command(hide = true, name = crate::runner::analyze::control::HELPER)]
+    #[command(hide = true, name = ordeal_runner::control::HELPER)]
     Control,
     /// A run that another command has started, with its spec on the standard input
     #[command(hide = true, name = RunSpec::SUBCOMMAND)]

@@ -4,6 +4,11 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use nemesis::backend::kubernetes::PodsError;
+use ordeal_cluster::embedded_host;
+use ordeal_crash::Crash;
+use ordeal_model::System;
+use ordeal_model::owned::InTheWay;
+use ordeal_runner::{RunSpec, Settings};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::debug_fn;
 
@@ -16,12 +21,6 @@ use crate::campaign::matrix::Matrix;
 use crate::campaign::reduce::Failing;
 use crate::campaign::replay::Replay;
 use crate::campaign::{control, soak};
-use crate::client::embedded;
-use crate::config::{RunSpec, Settings};
-use crate::crash::Crash;
-use crate::record::owned::InTheWay;
-use crate::system::System;
-use crate::{runner, secrets, serve};
 
 /// The log filter if `RUST_LOG` is not set. FUSE logs an error when a killed node leaves a request behind.
 const QUIET: &str = "warn,fuser=off";
@@ -65,8 +64,8 @@ pub fn main() -> ExitCode {
     if let Some(code) = nemesis::control::watchdog::serve_if_watchdog() {
         return code;
     }
-    secrets::declare_arguments();
-    nemesis::os::out::set_filter(secrets::redact_message);
+    ordeal_model::declare_arguments();
+    nemesis::os::out::set_filter(ordeal_model::redact_message);
     let outcome = match Command::parse(std::env::args_os()) {
         Ok(command) => execute(command),
         Err(error) if error.use_stderr() => Err(CommandError::Input(anyhow::anyhow!(one_line(&error)))),
@@ -92,7 +91,7 @@ pub fn main() -> ExitCode {
 }
 
 fn execute(command: Command) -> Result<u8, CommandError> {
-    use Failure::{Harness, Input};
+    use CommandError::{Harness, Input};
 
     // In a pod, the standard streams belong to the process that is attached.
     if !matches!(command, Command::InPod | Command::JobPod { .. }) {
@@ -129,9 +128,9 @@ fn execute(command: Command) -> Result<u8, CommandError> {
             .reduce(&args, jobs)
             .map_err(Harness),
         Command::Replay(args) => Replay::open(&args).map_err(Input)?.run(&args).map_err(Harness),
-        Command::Serve(args) => serve::run(&args).map_err(Input),
+        Command::Serve(args) => ordeal_report::run(&args).map_err(Input),
         Command::Analyze { args, run_program } => {
-            runner::analyze(&args.path, args.check_limit, run_program).map_err(Input)
+            ordeal_runner::analyze(&args.path, args.check_limit, run_program).map_err(Input)
         }
         Command::Export(args) => export::run(&args).map_err(Input),
         Command::Annotate(args) => ci::annotate(&args).map(success).map_err(Input),
@@ -142,13 +141,13 @@ fn execute(command: Command) -> Result<u8, CommandError> {
         Command::Status(args) => up::status(&args.store).map(success).map_err(Harness),
         Command::Down(args) => up::down(&args.store).map(success).map_err(Harness),
         Command::List => Ok(print(list::text())),
-        Command::Scenarios => Ok(print(crate::system::scenario::BUILT_IN.to_owned())),
+        Command::Scenarios => Ok(print(ordeal_model::scenario::BUILT_IN.to_owned())),
         Command::Completion { shell } => Ok(print(completion::script(shell))),
-        Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),
-        Command::EmbeddedRelay { address } => embedded::relay(address).map(success).map_err(Harness),
+        Command::EmbeddedHost(args) => embedded_host::host(&args).map_err(Harness),
+        Command::EmbeddedRelay { address } => embedded_host::relay(address).map(success).map_err(Harness),
         Command::Control => control::serve().map(success).map_err(Harness),
         Command::InPod => in_pod().map(success).map_err(Input),
-        Command::InGuest => crate::simulation::init::serve().map(success).map_err(Input),
+        Command::InGuest => ordeal_cluster::serve().map(success).map_err(Input),
         Command::JobPod { words } => serve_job_pod(&words).map_err(Harness),
     }
 }
@@ -158,7 +157,7 @@ fn init_logging() {
         .with_env_filter(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(QUIET)))
         .fmt_fields(debug_fn(|out, field, value| {
             let label = format!("{field}=").replace("message=", "");
-            let text = secrets::redact_message(&format!("{value:?}"));
+            let text = ordeal_model::redact_message(&format!("{value:?}"));
             write!(out, "{label}{} ", nemesis::os::out::inert(&text))
         }))
         .with_writer(std::io::stderr)
@@ -182,7 +181,7 @@ fn configure(spec: &RunSpec) -> Result<Settings, CommandError> {
 fn run(mut config: Settings) -> Result<u8, CommandError> {
     // The stored spec, and the command that repeats the run, do not skip the control.
     let skips_control = std::mem::take(&mut config.no_control);
-    runner::control::run(&config, skips_control).map_err(CommandError::of_run)
+    ordeal_runner::control::run(&config, skips_control).map_err(CommandError::of_run)
 }
 
 /// Performs the run of a pod. Returns only if the launcher's order cannot be read.

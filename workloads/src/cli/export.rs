@@ -11,11 +11,9 @@ use checker::convert::{Explicit, Target, edn_string};
 use checker::history::History;
 use checker::{CheckOptions, model_of};
 use clap::Args;
+use ordeal_model::{owned, write_whole};
+use ordeal_runner::latest;
 use serde_json::Value;
-
-use crate::config::latest;
-use crate::record::folder::write_whole;
-use crate::record::owned;
 
 /// Flags of `export`.
 #[derive(Debug, Clone, Args)]

@@ -3,11 +3,11 @@
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches, ValueEnum};
 use nemesis::backend::kubernetes::PodFlags;
+use ordeal_cluster::Isolation;
+use ordeal_runner::{ClusterName, Placement, RunSpec};
 
 use super::doctor::DoctorArgs;
 use super::jobs;
-use crate::cluster::Isolation;
-use crate::config::{ClusterName, Placement, RunSpec};
 
 /// The flags of a command, read by a function that sees all of them together. Clap's derive cannot express this.
 pub(super) trait Flags: Sized {

@@ -3,10 +3,10 @@
 use anyhow::{Result, anyhow, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
+use ordeal_runner::{Flag, RunSpec};
 
 use super::{flags, jobs};
 use crate::campaign::hunt::{Hunt, HuntArgs, Pods};
-use crate::config::{Flag, RunSpec};
 
 /// The flags of `run` that the search must set itself.
 const RESERVED: [&str; 5] = ["plan", "scenario", "ops", "at_once", "discard_data"];

@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use anyhow::Result;
-
-use crate::cluster::kubernetes::{Link, Order, STORE};
-use crate::config::{LeftOut, RunSpec, Settings};
+use ordeal_cluster::{Link, Order, STORE};
+use ordeal_runner::{LeftOut, RunSpec, Settings};
 
 /// Performs the run that the launcher orders, and sends its files back. Returns only if the order cannot be read.
 pub(super) fn serve(run: impl FnOnce(Settings) -> Result<()>) -> Result<()> {

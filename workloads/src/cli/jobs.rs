@@ -1,8 +1,7 @@
 //! Adds the flags of `--on kubernetes` to a campaign's command, and reads them.
 
 use clap::{ArgMatches, Args, FromArgMatches};
-
-use crate::config::JobOptions;
+use ordeal_runner::JobOptions;
 
 /// The flags that only a Job has. `--image`, `--namespace` and `--context` are among those of `run`.
 pub(super) fn flags() -> Vec<clap::Arg> {

@@ -4,11 +4,9 @@ use std::fmt::Write;
 
 use nemesis::plan::{FAULT_NAMES, OVERRIDABLE_FAULT_NAMES, triggered_names};
 
-use crate::config::DEFAULT_FAULTS;
-use crate::system::System;
-use crate::system::planted_bugs::BUGS;
-use crate::workload;
 use nemesis::plan::PRESETS;
+use ordeal_model::{BUGS, System};
+use ordeal_runner::DEFAULT_FAULTS;
 
 /// Width of the column of names.
 const NAMES: usize = 16;
@@ -26,7 +24,7 @@ pub fn text() -> String {
         }
     }
     line("\nworkloads, for --workload:".into());
-    for workload in workload::all() {
+    for workload in ordeal_model::all_workloads() {
         line(format!("  {:NAMES$} {}", workload.name, workload.about));
     }
     line(format!(

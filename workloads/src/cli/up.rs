@@ -12,12 +12,8 @@ use nemesis::control::cluster_file::ClusterFile;
 use nemesis::control::{Answer, Client, ClientError, Question};
 use nemesis::{FaultKind, FaultSpec, Target};
 use nix::sys::signal::{Signal, kill};
-
-use crate::cluster::binary::Binary;
-use crate::cluster::{Cluster, Isolation, LabNetwork, LabSpec, StartPlan, loopback_reason};
-use crate::record::folder::{RunDir, is_run};
-use crate::system::planted_bugs::Bug;
-use crate::system::{DriverKind, System};
+use ordeal_cluster::{Binary, Cluster, Isolation, LabNetwork, LabSpec, StartPlan, loopback_reason};
+use ordeal_model::{Bug, DriverKind, RunDir, System, is_run};
 
 /// How long a cluster may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -362,7 +358,7 @@ fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
                 folder.display()
             );
         }
-        crate::record::owned::remove(&store.join("current"));
+        ordeal_model::owned::remove(&store.join("current"));
         bail!(
             "{}. The last cluster's owner was killed; its stale files were removed",
             none()

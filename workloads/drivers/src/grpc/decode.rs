@@ -1,6 +1,6 @@
 //! `ordeal-drivers decode`: turns captured gRPC messages into JSON.
 //!
-//! Its client is `workloads/src/client/protos.rs`. The first line of input names the .proto files, and the reply is
+//! Its client is `workloads/model/src/record/protos.rs`. The first line of input names the .proto files, and the reply is
 //! their compilation error, if any. Each further line is a [`Request`] followed by a message's bytes, and the reply is
 //! the decoded message. A reply is one line, with a JSON string or `null`.
 

@@ -1,6 +1,6 @@
 //! `ordeal-drivers grpc`: turns JSON requests into gRPC calls to one node.
 //!
-//! The other end is `workloads/src/client/grpc.rs`. The first line of input is a [`Setup`], and each further one a
+//! The other end is `workloads/cluster/src/client/grpc.rs`. The first line of input is a [`Setup`], and each further one a
 //! [`Request`], which gets [`Reply`] lines with its id. Any line of input, even an empty one, cancels the call in progress.
 
 mod channel;

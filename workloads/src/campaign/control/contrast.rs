@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use checker::history::{History, Operation};
+use ordeal_cluster::is_link_fault;
+use ordeal_judge::{Conduct, lasting_errors, mutates};
+use ordeal_model::{Blamed, Contrast};
 
 use super::Controls;
-use crate::analysis::Conduct;
-use crate::analysis::operations::mutates;
 use crate::campaign::Ran;
-use crate::cluster::is_link_fault;
-use crate::finding::{Blamed, Contrast};
-use crate::judge::lasting_errors;
 
 /// The control of a stall sends this multiple of the original's requests. They fall on other keys, so with the same
 /// number it could just miss a limit that one key of the original has reached.

@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use ordeal_judge::KnownBugRequest;
+use ordeal_model::results::Validity;
+use ordeal_model::{
+    AnyWorkload, Control, Observation, Recurrence, Required, Situation, Trigger, fault_kind, includes,
+    principal,
+};
 
 use super::Controls;
 use crate::campaign::Verdict;
 use crate::campaign::experiment::{Change, Recipe};
-use crate::finding::{Control, Trigger, fault_kind, includes, principal};
-use crate::judge::KnownBugRequest;
-use crate::record::results::Validity;
-use crate::verdict::absence::{Observation, Recurrence, Required};
-use crate::verdict::situation::Situation;
-use crate::workload::AnyWorkload;
 
 /// A result or an overlap that a run had less often than this may be missing from its control by chance.
 const FREQUENT: u64 = 20;

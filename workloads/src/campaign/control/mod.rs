@@ -11,15 +11,13 @@ use std::sync::mpsc;
 use anyhow::Result;
 use nemesis::FaultPlan;
 use nix::sys::signal::{Signal, raise};
+use ordeal_judge::Request;
+use ordeal_model::{Contrast, Control, Grade};
+use ordeal_runner::control::{save, save_contrast};
+use ordeal_runner::{RunSpec, Schedule, Settings};
 
 use super::experiment::Recipe;
 use super::{Attempts, Job, Ran, timeout_of};
-use crate::config::schedule::Schedule;
-use crate::config::{RunSpec, Settings};
-use crate::finding::{Contrast, Control};
-use crate::judge::Request;
-use crate::runner::analyze::control::{save, save_contrast};
-use crate::verdict::Grade;
 
 /// Serves the requests of the run whose spec is on the standard input.
 pub(crate) fn serve() -> Result<()> {

@@ -1,9 +1,10 @@
 //! Decides how many clusters run at once. The number is a pure function of `--jobs`, the machine's resources, and the
 //! resources that the runs so far have used.
 
+use ordeal_runner::Settings;
+
 use super::usage::{Machine, Usage};
 use crate::campaign::job::Jobs;
-use crate::config::Settings;
 
 /// The maximum number of clusters that run at once if `--jobs` is not given.
 const MOST: usize = 32;
@@ -158,8 +159,9 @@ fn ceiling(runs: &[Usage]) -> usize {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use ordeal_runner::ClusterKind;
+
     use super::*;
-    use crate::config::ClusterKind;
 
     const GIB: u64 = 1 << 30;
     const UNUSED: Throttle = Throttle(0);
@@ -249,7 +251,7 @@ pub(super) mod tests {
 
     #[test]
     fn only_a_system_file_that_allows_it_runs_in_parallel_by_default() {
-        let args = crate::config::RunSpec::parse(["run"]).expect("valid");
+        let args = ordeal_runner::RunSpec::parse(["run"]).expect("valid");
         let shipped = Settings::new(&args).expect("valid");
         let (mut silent, mut docker) = (shipped.clone(), shipped.clone());
         (silent.system.allows_parallel_runs, docker.cluster) = (false, ClusterKind::Docker);

@@ -18,6 +18,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use ordeal_model::{Demands, DoubtKind, Review, Signature, Validity, Workload};
+use ordeal_runner::Settings;
 
 pub(crate) use limit::Limit;
 pub(crate) use pool::{Finished, Pool, Ticket};
@@ -28,11 +30,6 @@ use super::job::Job;
 use super::keep::forget;
 use super::results::{Results, Verdict};
 use super::stop::Stop;
-use crate::config::Settings;
-use crate::finding::Signature;
-use crate::verdict::company::{Demands, Review};
-use crate::verdict::{DoubtKind, Validity};
-use crate::workload::Workload;
 
 /// What a command prints when Ctrl-C has stopped it.
 pub(crate) const STOPPED: &str = "stopped; repeat the command to resume";

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::statvfs::{Statvfs, statvfs};
+use ordeal_model::{Company, Links};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -21,8 +22,6 @@ use super::{Executor, Job, Limit};
 use crate::campaign::child::{Exit, Ran};
 use crate::campaign::keep::forget;
 use crate::campaign::results::Verdict;
-use crate::record::folder::Links;
-use crate::verdict::company::Company;
 
 /// How often the runs are measured.
 const SAMPLE: Duration = Duration::from_secs(1);

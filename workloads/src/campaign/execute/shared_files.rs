@@ -5,9 +5,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ordeal_cluster::CACHE_LOCK;
+use ordeal_model::is_run;
+
 use super::usage::Process;
-use crate::cluster::binary::CACHE_LOCK;
-use crate::record::folder::is_run;
 
 /// The most entries that are searched below a folder, those nearest to it first.
 const MOST_ENTRIES: usize = 2000;

@@ -6,17 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use ordeal_cluster::sha256;
+use ordeal_model::{Evidence, Rate, SystemFiles, origin, write_whole};
+use ordeal_runner::Settings;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::campaign::{Edition, Results};
-use crate::cluster::binary::sha256;
-use crate::config::Settings;
-use crate::record::folder::write_whole;
-use crate::record::origin;
-use crate::record::system_files::SystemFiles;
-use crate::verdict::absence::{Evidence, Rate};
 
 const FILE: &str = "replay.json";
 

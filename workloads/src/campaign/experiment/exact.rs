@@ -3,16 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
+use ordeal_cluster::Branch;
+use ordeal_model::results::Validity;
+use ordeal_model::simulation::{Divergence, Record};
+use ordeal_model::{Recurrence, write_whole};
+use ordeal_runner::{RunSpec, Settings};
 
 use super::live::{job, observe, run_in_budget};
 use super::subject::Subject;
 use crate::campaign::{Executor, Results, forget};
-use crate::config::{RunSpec, Settings};
-use crate::record::folder::write_whole;
-use crate::record::results::Validity;
-use crate::record::simulation::{Divergence, Record};
-use crate::simulation::Branch;
-use crate::verdict::absence::Recurrence;
 
 /// The most changed inputs that are named.
 const MOST_CHANGES: usize = 5;
@@ -179,8 +178,9 @@ fn branch_fails(outcome: &Recurrence, history: Validity) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
+    use ordeal_model::Signature;
+
     use super::*;
-    use crate::finding::Signature;
 
     #[test]
     fn failure_at_another_time_of_the_load_is_fresh() {

@@ -7,6 +7,10 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use ordeal_model::{
+    ANY, Arrivals, DurationRange, Finding, KnownBug, Observation, Recurrence, Required, Review, Signature,
+};
+use ordeal_runner::{RunSpec, Settings};
 use rand::{RngExt, SeedableRng};
 
 use super::Recipe;
@@ -15,12 +19,6 @@ use super::pressure::Pressure;
 use crate::campaign::execute::{Pool, Ticket, announce_repetition, has_deadlines};
 use crate::campaign::stop::Stop;
 use crate::campaign::{Executor, Finished, Job, Limit, Ran, Results, Verdict, bound, fits, forget};
-use crate::config::{RunSpec, Settings};
-use crate::finding::{ANY, Finding, KnownBug, Signature};
-use crate::generator::Arrivals;
-use crate::system::DurationRange;
-use crate::verdict::absence::{Observation, Recurrence, Required};
-use crate::verdict::company::Review;
 
 /// The least time that a run takes in addition to its load.
 const OVERHEAD: Duration = Duration::from_secs(1);

@@ -12,14 +12,13 @@ mod recipe;
 mod subject;
 
 use anyhow::Result;
+use ordeal_model::Recurrence;
 
 pub(super) use baseline::{Baseline, edition, fingerprint, is_untouched};
 pub(super) use exact::{Exact, Sequel};
 pub(super) use live::{CANDIDATE, LiveRunner, Order, announce, keep_if_telling};
 pub(super) use recipe::{Change, Recipe};
 pub(super) use subject::{Subject, findings_of};
-
-use crate::verdict::absence::Recurrence;
 
 /// Runs recipes on one system.
 pub(super) trait Runner {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use ordeal_model::{Recurrence, Situation};
+use ordeal_runner::removes_leader;
+
 use super::Recipe;
-use crate::config::schedule::removes_leader;
-use crate::verdict::absence::Recurrence;
-use crate::verdict::situation::Situation;
 
 /// What an inconclusive run adds to the next of its recipe. A pass takes more operations than a failure.
 const MORE_LOAD: Duration = Duration::from_secs(4);

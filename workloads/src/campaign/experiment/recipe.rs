@@ -10,14 +10,9 @@ use nemesis::fault::Meanwhile;
 use nemesis::fault::script::{Condition, Script, Verb};
 use nemesis::plan::{FaultPlan, FaultStep};
 use nemesis::{FaultKind, FaultSpec, Span, Target};
+use ordeal_model::{AnyWorkload, DEFAULT, Params, assignments, fault_kind, weaker, write_whole};
+use ordeal_runner::{Hold, RunSpec, storm};
 use serde::{Deserialize, Serialize};
-
-use crate::config::hold::Hold;
-use crate::config::{RunSpec, storm};
-use crate::finding::{fault_kind, weaker};
-use crate::record::folder::write_whole;
-use crate::system::vary::{Params, assignments};
-use crate::workload::{AnyWorkload, DEFAULT};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The shortest load.

@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::FaultPlan;
+use ordeal_model::{Finding, REDUCED_SCRIPT, origin, principal, script_file};
+use ordeal_runner::{RunSpec, Settings};
 
 use super::Recipe;
 use crate::campaign::Results;
-use crate::config::{RunSpec, Settings};
-use crate::exercise::{REDUCED_SCRIPT, script_file};
-use crate::finding::{Finding, principal};
-use crate::record::origin;
 
 /// An invalid run.
 #[derive(Debug)]
@@ -31,7 +29,7 @@ pub(crate) struct Subject {
 impl Subject {
     /// Reads the folder, and runs none of its programs.
     pub(crate) fn open(folder: &Path) -> Result<Self> {
-        let folder = &crate::finding::Control::failed_run(folder).unwrap_or_else(|| folder.to_owned());
+        let folder = &ordeal_model::Control::failed_run(folder).unwrap_or_else(|| folder.to_owned());
         let shown = folder.display();
         let folder = folder
             .canonicalize()

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ordeal_runner::duration;
 
 use crate::campaign::Jobs;
 use crate::campaign::reduce::ReductionArgs;
-use crate::config::duration;
 
 /// Flags of `hunt`.
 #[derive(Debug, Clone, Args)]

@@ -3,18 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ordeal_crash::{Coverage, Crash, FindingResult, Summary};
+use ordeal_model::search::prevents_pass;
+use ordeal_model::{Assessment, Demands, DoubtKind, Grade, Review, folders, owned};
+use ordeal_runner::{Flag, RunSpec, default_recovery_limit};
 use serde::Serialize;
 
 use super::args::HuntArgs;
 use super::space::Space;
 use crate::campaign::{Finished, Job, bound};
-use crate::config::{Flag, RunSpec, default_recovery_limit};
-use crate::crash::{Coverage, Crash, FindingResult, Summary};
-use crate::record::folder::folders;
-use crate::record::owned;
-use crate::verdict::company::{Demands, Review};
-use crate::verdict::search::prevents_pass;
-use crate::verdict::{Assessment, DoubtKind, Grade};
 
 /// The turns get the hunt's budget divided by this. A turn counts half if other runs execute beside it.
 const SHARE: u32 = 5;

@@ -22,6 +22,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use ordeal_model::search::End;
+use ordeal_model::{AnyWorkload, Grade, Review, folders, owned, write_whole};
+use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, Settings, fuse_error, workload};
 
 pub(crate) use args::HuntArgs;
 pub(crate) use pods::Pods;
@@ -33,13 +36,6 @@ use super::{
     Attempts, Edition, Executor, Finished, Job, Journal, Limit, Ran, STOPPED, Strategy, Trial, Verdict, bugs,
     keep, soak, timeout_of,
 };
-use crate::config::{Flag, LONGEST_LOAD, RunSpec, Settings, fuse_error, workload};
-use crate::record::folder::{folders, write_whole};
-use crate::record::owned;
-use crate::verdict::Grade;
-use crate::verdict::company::Review;
-use crate::verdict::search::End;
-use crate::workload::AnyWorkload;
 use crash::{CrashStage, Moment};
 use plans::scenarios::{DEFAULT_RUN, DEFAULT_SHARE};
 use plans::timeline::whole_millis;
@@ -167,7 +163,7 @@ impl Hunt {
             .collect();
         let out = (self.args.out.clone())
             .unwrap_or_else(|| soak::named_folder(&self.space.pins.store, "hunt", &self.name(), &marks));
-        let stages = [crash::FOLDER, started::FOLDER, crate::record::functions::FILE];
+        let stages = [crash::FOLDER, started::FOLDER, ordeal_model::functions::FILE];
         let outputs = [
             "trials.jsonl",
             "runs",
@@ -222,10 +218,7 @@ impl Hunt {
         spec.give(Flag::Workload).workload = workload(&experiment.workload).map_err(anyhow::Error::msg)?;
         spec.give(Flag::Nodes).nodes = experiment.nodes.into();
         spec.give(Flag::Seed).seed = experiment.seed;
-        let (length, is_exercise) = (
-            experiment.length.0,
-            experiment.workload == crate::exercise::EXERCISE,
-        );
+        let (length, is_exercise) = (experiment.length.0, experiment.workload == ordeal_model::EXERCISE);
         match (&experiment.faults, experiment.plan()) {
             (_, Some(steps)) => {
                 write_whole(spec.plan_file.insert(plan.to_owned()), steps.to_json().as_bytes())?;

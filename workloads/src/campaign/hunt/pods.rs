@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ordeal_model::owned;
+use ordeal_runner::{JobOptions, Privilege, require_lab};
 use serde_json::Value;
 
 use super::Hunt;
 use super::report::page;
 use crate::campaign::kubernetes::{Inputs, Order, Remote, in_pod};
 use crate::campaign::{Attempts, Edition, Journal, Ran, STOPPED, Tally, Trial, Verdict, bound, soak};
-use crate::config::{JobOptions, Privilege, require_lab};
-use crate::record::owned;
 
 /// The hunts of a Job.
 #[derive(Debug)]

@@ -7,17 +7,21 @@ use std::collections::BTreeSet;
 use nemesis::fault::{DiskFault, During, Event, Meanwhile, StormPart};
 use nemesis::plan::FaultStep;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
+use ordeal_model::Situation;
+use ordeal_runner::removes_leader;
 
+use super::plans::timeline;
+use super::report::verdict;
 use super::report::verdict::HuntVerdict;
 use super::runs::executed::Suspect;
 use super::runs::experiment::Scenario;
+use super::runs::load_spec;
+use super::search::schedule;
 use super::search::schedule::List;
 use super::space::faults::{is_damage, killed, plain, target};
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::cli::{Command, Parsed};
-use crate::config::schedule::removes_leader;
-use crate::verdict::situation::Situation;
 
 fn hunt(flags: &str) -> Result<Hunt> {
     match Command::parse(format!("workloads hunt {flags}").split_whitespace()) {
@@ -362,14 +366,14 @@ fn run_that_the_budget_cut_short_counts_neither_way() {
     for entry in &mut past[1..] {
         (entry.trial.verdict, entry.observation.is_stopped) =
             (Verdict::Unknown(vec!["cut".to_owned()]), true);
-        entry.observation.doubts = vec![crate::verdict::DoubtKind::CutShort];
+        entry.observation.doubts = vec![ordeal_model::DoubtKind::CutShort];
     }
     assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Valid);
     assert_eq!(verdict(&past[1..], true, End::Finished).0, HuntVerdict::Unknown);
     past[1]
         .observation
         .doubts
-        .push(crate::verdict::DoubtKind::Unrecovered);
+        .push(ordeal_model::DoubtKind::Unrecovered);
     assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Unknown);
 }
 
@@ -458,7 +462,7 @@ fn store_turn(hunt: &Hunt, out: &Path, summary: &serde_json::Value) {
     fs::write(folder.join("crash.json"), summary.to_string()).expect("written");
 }
 
-fn cluster_turn(reasons: &[crate::verdict::Doubt]) -> serde_json::Value {
+fn cluster_turn(reasons: &[ordeal_model::Doubt]) -> serde_json::Value {
     let election = serde_json::json!({"situation": "election", "points": 9, "points_checked": 4, "states": 7, "states_together": 1});
     serde_json::json!({"verdict": "valid", "seconds": 70, "states_checked": 7, "by_situation": [election], "reasons": reasons})
 }
@@ -526,7 +530,7 @@ fn crash_turns_continue_each_other_until_the_share_is_used() {
 #[test]
 #[ignore = "needs FUSE"]
 fn crash_turn_prevents_a_pass_only_if_something_failed() {
-    use crate::verdict::DoubtKind::{CutShort, OutOfTime, SituationMissed, Unconfirmed};
+    use ordeal_model::DoubtKind::{CutShort, OutOfTime, SituationMissed, Unconfirmed};
     let hunt = hunt("--system etcd --budget 10m").expect("valid");
     for (kind, may_pass) in [
         (OutOfTime, true),
@@ -537,7 +541,7 @@ fn crash_turn_prevents_a_pass_only_if_something_failed() {
         let out = tempfile::tempdir().expect("a folder");
         store_turn(&hunt, out.path(), &cluster_turn(&[kind.because("why")]));
         let stage = CrashStage::read(out.path()).expect("results");
-        let prevents_pass = crate::verdict::search::prevents_pass(&stage.assessment);
+        let prevents_pass = ordeal_model::search::prevents_pass(&stage.assessment);
         assert_eq!(prevents_pass, !may_pass, "{kind:?}");
     }
 }
@@ -865,7 +869,7 @@ fn first_tries_overlap_each_action_with_a_snapshot_transfer_and_interrupt_each_a
     let past = all_once("--system etcd --nodes 3 --workload mix");
     let sweeps = |name| {
         let turns = turns(&past, Scenario(name));
-        Vec::from_iter((turns.iter()).filter_map(|steps| crate::config::hold::Hold::of(&steps[0].fault)))
+        Vec::from_iter((turns.iter()).filter_map(|steps| ordeal_runner::Hold::of(&steps[0].fault)))
     };
     let actions = || ["compact", "defragment"].map(str::to_owned);
     let first_events = Vec::from_iter(sweeps("catchup").into_iter().map(|it| it.meanwhile[0].clone()));
@@ -880,7 +884,7 @@ fn first_tries_overlap_each_action_with_a_snapshot_transfer_and_interrupt_each_a
 fn holds_leave_the_kills_at_file_calls_to_the_crash_states() {
     let past = all_once("--system etcd --nodes 3");
     assert!(turns(&past, Scenario("interruptions")).is_empty());
-    let sweep = crate::config::hold::Hold::of(&turns(&past, Scenario("calls"))[0][0].fault).expect("a hold");
+    let sweep = ordeal_runner::Hold::of(&turns(&past, Scenario("calls"))[0][0].fault).expect("a hold");
     assert!(!sweep.meanwhile.contains(&Meanwhile::Kill), "{sweep:?}");
 }
 
@@ -903,13 +907,12 @@ fn sweep_continues_where_the_last_one_stopped_and_respects_the_scope() {
         Vec::from_iter(
             turns
                 .iter()
-                .filter_map(|steps| crate::config::hold::Hold::of(&steps[0].fault)),
+                .filter_map(|steps| ordeal_runner::Hold::of(&steps[0].fault)),
         )
     };
     let all = sweeps("--system etcd --nodes 3 --workload mix");
     assert_eq!([all[0].tried.len(), all[1].tried.len()], [0, 1]);
-    let kinds =
-        |hold: &crate::config::hold::Hold| Vec::from_iter(hold.companions().iter().map(FaultSpec::label));
+    let kinds = |hold: &ordeal_runner::Hold| Vec::from_iter(hold.companions().iter().map(FaultSpec::label));
     assert_eq!(
         kinds(&all[0]),
         ["partition", "kill", "power-failure", "compact", "defragment"]
@@ -1536,11 +1539,11 @@ fn table_lists_the_settings_that_no_run_drew() {
 
 #[test]
 fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
-    use crate::verdict::DoubtKind;
-    use crate::verdict::DoubtKind::{
+    use ordeal_model::DoubtKind;
+    use ordeal_model::DoubtKind::{
         CheckUndecided, FaultHadNoEffect, TooFewOperations, Unrecovered, UnrecoveredWithExcuse,
     };
-    use crate::verdict::search::Contribution;
+    use ordeal_model::search::Contribution;
 
     let mut entry = default_run(all_once(""));
     entry.trial.verdict = Verdict::Unknown(vec!["any words".to_owned()]);
@@ -1576,7 +1579,7 @@ const RAFT: &str = "--system tests/data/raft/system.toml";
 fn storm_parts(past: &[Entry]) -> Vec<StormPart> {
     faults(past)
         .iter()
-        .filter_map(|(it, _)| crate::config::storm::parts(it))
+        .filter_map(|(it, _)| ordeal_runner::storm::parts(it))
         .flatten()
         .copied()
         .collect()
@@ -1608,10 +1611,10 @@ fn one_of_the_first_storms_has_all_its_rounds_and_no_restart() {
     });
     let step = turns(&past, Scenario("partitions")).remove(0).remove(0);
     let parts = [StormPart::Partition, StormPart::Hold, StormPart::Delay];
-    assert_eq!(crate::config::storm::parts(&step.fault), Some(&parts[..]));
+    assert_eq!(ordeal_runner::storm::parts(&step.fault), Some(&parts[..]));
     assert_eq!(
         step.lasting.0,
-        Duration::from_secs(2) * crate::config::storm::ROUNDS
+        Duration::from_secs(2) * ordeal_runner::storm::ROUNDS
     );
 }
 

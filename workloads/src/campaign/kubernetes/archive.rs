@@ -10,10 +10,10 @@ use anyhow::{Context, Result, ensure};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use ordeal_model::owned;
 use serde::{Deserialize, Serialize};
 
 use super::protocol::{receive, send};
-use crate::record::owned;
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -104,8 +104,9 @@ pub(super) fn below(folder: &Path, relative: &Path) -> Result<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use ordeal_model::files_in;
+
     use super::*;
-    use crate::record::system_files::files_in;
 
     fn archive_of(name: &str) -> Vec<u8> {
         let mut packer = Packer::new(Vec::new());

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use nemesis::backend::kubernetes::PodsError;
+use ordeal_cluster::sha256;
+use ordeal_model::{System, SystemFiles, files_in, normalized, replace_word};
 use toml::Value;
 
 use super::archive::Packer;
 use super::protocol::{SPEC, Spec, in_pod};
-use crate::cluster::binary::sha256;
-use crate::record::system_files::{SystemFiles, files_in, normalized, replace_word};
-use crate::system::System;
 
 /// The maximum size of the archive. It is stored in Secrets, and so in the cluster's etcd.
 const MOST_BYTES: usize = 16_000_000;

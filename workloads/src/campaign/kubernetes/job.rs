@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use nemesis::backend::kubernetes::{Kubectl, KubectlError, PodsError};
+use ordeal_model::{owned, write_whole};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::manifest::{self, INSTANCE, Manifests};
 use super::status::{items, text};
-use crate::record::folder::write_whole;
-use crate::record::owned;
 
 /// The requests that a campaign makes, and the manifest that allows them.
 pub(super) const PERMISSIONS: [(&str, &str); 8] = [

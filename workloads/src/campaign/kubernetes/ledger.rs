@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ordeal_model::link;
 
 use super::archive::below;
 use super::protocol::PodResult;
 use crate::campaign::child::Ran;
 use crate::campaign::results::Results;
-use crate::record::folder::link;
 
 /// The exit code of a run that found a violation.
 const INVALID: Option<i32> = Some(1);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use ordeal_runner::{JobOptions, Privilege};
 use serde_json::{Value, json};
 
 use super::protocol::{HOME, PARTS, SUBCOMMAND, Spec, VERSION, share};
-use crate::config::{JobOptions, Privilege};
 
 /// The label that has the Job's name on all its objects.
 pub(super) const INSTANCE: &str = "app.kubernetes.io/instance";

@@ -26,12 +26,12 @@ use std::time::{Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use nemesis::backend::kubernetes::{Kubectl, PodsError};
+use ordeal_runner::{JobOptions, Privilege};
 use rand::RngExt;
 use sha2::{Digest, Sha256};
 
 use super::child::Attempts;
 use super::execute::Ending;
-use crate::config::{JobOptions, Privilege};
 pub(crate) use inputs::Inputs;
 use job::{Job, Jobs, PERMISSIONS, RULES};
 use ledger::{Ledger, Record};

@@ -10,6 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use ordeal_model::{files_in, origin, write_whole};
 
 use super::archive::{Packer, unpack};
 use super::protocol::{
@@ -20,9 +21,6 @@ use crate::campaign::execute::fits;
 use crate::campaign::job::Job;
 use crate::campaign::keep::lighten;
 use crate::campaign::results::Verdict;
-use crate::record::folder::write_whole;
-use crate::record::origin;
-use crate::record::system_files::files_in;
 
 /// The exit code after SIGTERM, which makes the Job replace the pod.
 pub(super) const TERMINATED: u8 = 143;

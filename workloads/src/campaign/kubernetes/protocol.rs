@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
+use ordeal_runner::RunSpec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::config::RunSpec;
 
 pub(super) const VERSION: &str = "2";
 /// The hidden subcommand that runs in a pod.

@@ -8,16 +8,15 @@ mod table;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use nemesis::plan::FAULT_NAMES;
+use ordeal_cluster::Binary;
+use ordeal_model::redacted::write_report;
+use ordeal_model::scenario::PREFIX;
+use ordeal_model::{AnyWorkload, System};
+use ordeal_runner::{ClusterKind, Flag, Settings, is_fault, is_fault_of, unsupported_by, workload};
 
 use super::series::Pods;
 use super::soak::{failures, folder, remainder, seeds, settings};
 use super::{Campaign, Edition, Jobs, ManyArgs, NamedRun, Tally, Trial};
-use crate::cluster::binary::Binary;
-use crate::config::{ClusterKind, Flag, Settings, is_fault, is_fault_of, unsupported_by, workload};
-use crate::record::redacted::write_report;
-use crate::system::System;
-use crate::system::scenario::PREFIX;
-use crate::workload::AnyWorkload;
 use table::{Cell, Table};
 
 /// Flags of `matrix`.

@@ -2,11 +2,11 @@
 
 use std::fmt::Write;
 
+use ordeal_report::markdown;
 use serde::Serialize;
 
 use crate::campaign::Tally;
 use crate::campaign::soak::FailedRun;
-use crate::report::markdown;
 
 /// The result of one combination.
 #[derive(Debug, Serialize)]

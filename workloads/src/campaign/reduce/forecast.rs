@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use ordeal_model::{Rate, Recurrence};
 
 use super::ledger::Ledger;
 use super::search::Reducer;
 use crate::campaign::experiment::Recipe;
-use crate::verdict::absence::{Rate, Recurrence};
 
 /// The state needed to replay a search up to its current run, and to predict its next runs.
 pub(super) struct Forecast {

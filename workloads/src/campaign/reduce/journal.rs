@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use ordeal_model::{Rate, Recurrence, Required, Situation};
 use serde::{Deserialize, Serialize};
 
 use crate::campaign::experiment::Recipe;
-use crate::verdict::absence::{Rate, Recurrence, Required};
-use crate::verdict::situation::Situation;
 
 /// A recipe gets the full recovery limit after this many failures with a short one.
 const SHORT_FAILURES: usize = 2;

@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ordeal_model::{Finding, Rate, Recurrence, Signature, includes, listed, weaker};
+
 use crate::campaign::experiment::{Change, Recipe};
-use crate::finding::{Finding, Signature, includes, weaker};
-use crate::verdict::absence::{Rate, Recurrence, listed};
 
 /// The most files that are spared, one at a time.
 const MOST_FILES: usize = 6;

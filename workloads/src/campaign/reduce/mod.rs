@@ -20,18 +20,14 @@ use std::{fmt, fs};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ordeal_model::origin::confirm_programs;
+use ordeal_model::simulation::Onset;
+use ordeal_model::{EXPLAINED, Finding, Rate, Recurrence, Script, listed, owned, runs_below, write_whole};
+use ordeal_runner::{Settings, command_on, duration, latest};
 use serde::{Deserialize, Serialize};
 
 use super::experiment::{Baseline, CANDIDATE, LiveRunner, Order, Recipe, Subject, edition, fingerprint};
 use super::{Attempts, Executor, Jobs, Journal, Results, STOPPED, forget};
-use crate::config::{Settings, command_on, duration, latest};
-use crate::exercise::Script;
-use crate::finding::{EXPLAINED, Finding};
-use crate::record::folder::{runs_below, write_whole};
-use crate::record::origin::confirm_programs;
-use crate::record::owned;
-use crate::record::simulation::Onset;
-use crate::verdict::absence::{Rate, Recurrence, listed};
 use forecast::Forecast;
 use journal::{Trials, Tried};
 use ledger::Ledger;

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use ordeal_cluster::Branch;
+use ordeal_model::Rate;
+use ordeal_model::simulation::Onset;
 
 use crate::campaign::Executor;
 use crate::campaign::experiment::{Exact, Sequel, Subject};
-use crate::record::simulation::Onset;
-use crate::simulation::Branch;
-use crate::verdict::absence::Rate;
 
 /// How often the interval is halved.
 const STEPS: usize = 5;

@@ -4,16 +4,14 @@ use std::path::Path;
 
 use anyhow::Result;
 use nemesis::FaultSpec;
+use ordeal_model::{
+    EXPLAINED, REDUCED_SCRIPT, Rate, Recurrence, Required, Script, assignments, minimize, write_whole,
+};
+use ordeal_runner::Settings;
 
 use super::{RESULT, Reduced, Size, update_reports};
 use crate::campaign::experiment::{Baseline, LiveRunner, Recipe, Subject, fingerprint};
 use crate::campaign::{Executor, forget};
-use crate::config::Settings;
-use crate::exercise::{REDUCED_SCRIPT, Script, minimize};
-use crate::finding::EXPLAINED;
-use crate::record::folder::write_whole;
-use crate::system::vary::assignments;
-use crate::verdict::absence::{Rate, Recurrence, Required};
 
 /// The most lines of a script that the evidence lists.
 const LISTED: usize = 30;
@@ -118,7 +116,7 @@ pub(super) fn reduce(
     if rate.failed > 0 {
         let lines = (1..)
             .zip(&script.rounds)
-            .flat_map(|(round, it)| it.lines(|sequence| crate::exercise::Owner { round, sequence }.prefix()));
+            .flat_map(|(round, it)| it.lines(|sequence| ordeal_model::Owner { round, sequence }.prefix()));
         finding.evidence = vec![format!(
             "{REDUCED_SCRIPT} failed in {} of {} runs:",
             rate.failed, rate.runs

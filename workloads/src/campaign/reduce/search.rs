@@ -8,12 +8,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use ordeal_model::{Rate, fault_kind};
+use ordeal_runner::storm;
 
 use super::ledger::{LONG_CALM, Ledger};
 use crate::campaign::experiment::{Change, Recipe, Runner};
-use crate::config::storm;
-use crate::finding::fault_kind;
-use crate::verdict::absence::Rate;
 
 /// The load before the first fault of a candidate, and the least that is tried.
 const LEAD: Duration = Duration::from_millis(1500);

@@ -1,12 +1,11 @@
 //! The search and its evidence, against simulated bugs.
 
+use ordeal_model::{Reproduction, Signature, includes};
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::campaign::experiment::Change;
-use crate::finding::{Signature, includes};
-use crate::verdict::absence::Reproduction;
 
 const FAULTS: [&str; 8] = [
     "pause",
@@ -56,7 +55,7 @@ fn search(
         is_cut_short: false,
     };
     search.run().expect("no errors");
-    (ledger.explain(Signature::new("lost-write").into()), budget)
+    (ledger.explain(Finding::new(Signature::new("lost-write"))), budget)
 }
 
 /// A bug with this chance in each run.
@@ -204,7 +203,7 @@ fn another_bug_is_neither_followed_nor_counted_as_a_pass() {
 fn bug_that_never_returns_uses_the_budget_and_has_no_evidence() {
     let (finding, left) = search(&mut ledger(), 2000.0, |_| Recurrence::Passed);
     assert!(left < 46.0, "{left}");
-    assert_eq!(finding, Signature::new("lost-write").into());
+    assert_eq!(finding, Finding::new(Signature::new("lost-write")));
 }
 
 /// Searches for three minutes for a finding with the symptom `own`. Each fault of the kind `needed` causes the bug with
@@ -238,7 +237,7 @@ fn explained(seed: u64, own: &str, needed: &str, chance: f64, symptoms: &[&str])
         is_cut_short: false,
     };
     search.run().expect("no errors");
-    ledger.explain(Signature::new(own).into())
+    ledger.explain(Finding::new(Signature::new(own)))
 }
 
 #[test]
@@ -275,7 +274,7 @@ fn recorded(outcomes: &[Recurrence], control: &Recurrence) -> Finding {
     ] {
         ledger.runs.extend(vec![(recipe, control.clone()); 3]);
     }
-    ledger.explain(Signature::new("divergence").into())
+    ledger.explain(Finding::new(Signature::new("divergence")))
 }
 
 #[test]
@@ -368,7 +367,9 @@ fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Recurrence) -> (
         is_cut_short: false,
     };
     search.run().expect("no errors");
-    let signature = ledger.explain(Signature::new("lost-write").into()).signature;
+    let signature = ledger
+        .explain(Finding::new(Signature::new("lost-write")))
+        .signature;
     (signature.needs.into_iter().flatten().collect(), ledger)
 }
 

@@ -1,7 +1,6 @@
 //! The last line of a replay.
 
-use crate::verdict::absence::{Decision, Rate, Recurrence, Waiver, listed};
-use crate::verdict::situation::Situation;
+use ordeal_model::{Decision, Rate, Recurrence, Situation, Waiver, listed};
 
 pub(super) const REPRODUCED: &str = "REPRODUCED: the bug is still there.";
 

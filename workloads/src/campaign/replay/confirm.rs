@@ -4,14 +4,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use checker::history::{self, History};
+use ordeal_judge::Exercised;
+use ordeal_judge::consistency::accepts_now;
+use ordeal_model::{Decision, REDUCED_SCRIPT, Recurrence, Required, write_whole};
 
-use crate::analysis::consistency::accepts_now;
 use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
-use crate::exercise::REDUCED_SCRIPT;
-use crate::judge::Exercised;
-use crate::record::folder::write_whole;
-use crate::verdict::absence::{Decision, Recurrence, Required};
 
 const LABEL: &str = "the finding's own run";
 /// The time for this step if the passes have used up the budget.

@@ -7,17 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nemesis::Span;
+use ordeal_crash::{Crash, FindingResult, NO_SCENARIO, RESULTS, Summary, findings, is_same_bug};
+use ordeal_judge::of_crash_state;
+use ordeal_model::{
+    Doubt, DoubtKind, Finding, KnownBug, Observation, Rate, Recurrence, Signature, Situation, includes,
+    origin, with_packed_scripts,
+};
 
 use super::ReplayArgs;
 use crate::campaign::{Executor, Job};
-use crate::crash::{Crash, FindingResult, NO_SCENARIO, RESULTS, Summary, findings, is_same_bug};
-use crate::finding::{Finding, KnownBug, Signature, includes};
-use crate::judge::of_crash_state;
-use crate::record::origin;
-use crate::record::system_files::with_packed_scripts;
-use crate::verdict::absence::{Observation, Rate, Recurrence};
-use crate::verdict::situation::Situation;
-use crate::verdict::{Doubt, DoubtKind};
 
 /// A finding with this many failing states, and one for this many that were checked, did not depend on lucky timing.
 const FREQUENT: u64 = 10;
@@ -228,7 +226,7 @@ mod tests {
             ("does-not-open needs kill", false),
         ] {
             let bug = parse("lost-write needs power-failure in wal");
-            assert_eq!(is_back(&bug, &parse(found).into()), expected, "{found}");
+            assert_eq!(is_back(&bug, &Finding::new(parse(found))), expected, "{found}");
         }
     }
 }

@@ -14,20 +14,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use ordeal_cluster::Stop;
+use ordeal_model::{
+    Decision, Evidence, KnownBug, Observation, Rate, Recurrence, Required, Side, Signature, Terms, Waiver,
+    decide, measure, origin, principal, results_below,
+};
+use ordeal_runner::{Settings, duration, latest};
 
 use super::experiment::{
     Baseline, Exact, LiveRunner, Order, Recipe, Subject, announce, findings_of, fingerprint, is_untouched,
     keep_if_telling,
 };
 use super::{Attempts, Executor, Jobs};
-use crate::config::{Settings, duration, latest};
-use crate::finding::{KnownBug, Signature, principal};
-use crate::record::folder::results_below;
-use crate::record::origin;
-use crate::simulation::Stop;
-use crate::verdict::absence::{
-    Decision, Evidence, Observation, Rate, Recurrence, Required, Side, Terms, Waiver, decide, measure,
-};
 use conclusion::{REPRODUCED, conclusion};
 use crash::CrashReplay;
 
@@ -160,7 +158,7 @@ impl Replay {
 /// The folder of the first new finding in or below `folder`, or else that of the first known one.
 fn first_finding(folder: &Path) -> Option<PathBuf> {
     let ranked = results_below(folder).into_iter().filter_map(|run| {
-        let findings = findings_of(&run).unwrap_or_else(|_| crate::crash::findings(&run));
+        let findings = findings_of(&run).unwrap_or_else(|_| ordeal_crash::findings(&run));
         // The name of a run is its start time.
         Some((
             principal(&findings)?.known.is_some(),

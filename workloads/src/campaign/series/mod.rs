@@ -10,15 +10,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ordeal_model::{Review, owned};
+use ordeal_runner::{RunSpec, Settings, command_on, duration};
 
 use super::reduce::{Reduced, ReductionArgs};
 use super::{
     Attempts, Edition, Ending, Executor, Finished, Job, Jobs, Journal, Limit, Ran, Strategy, Trial, Verdict,
     keep, reduce, timeout_of,
 };
-use crate::config::{RunSpec, Settings, command_on, duration};
-use crate::record::owned;
-use crate::verdict::company::Review;
 pub(crate) use pods::Pods;
 
 /// What `soak` and `matrix` write in their folder.

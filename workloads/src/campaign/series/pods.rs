@@ -6,11 +6,11 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
+use ordeal_runner::{Flag, Privilege, Settings};
 
 use super::{AROUND, Campaign, ManyArgs, NamedRun};
 use crate::campaign::kubernetes::{Inputs, Order, Remote};
 use crate::campaign::{Edition, Ending, Ran, Trial, Verdict, forget, timeout_of};
-use crate::config::{Flag, Privilege, Settings};
 
 /// The pods of a campaign that was given `--on kubernetes`.
 #[derive(Debug)]

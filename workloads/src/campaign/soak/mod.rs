@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ordeal_model::redacted::write_report;
+use ordeal_runner::{Flag, RunSpec, Settings};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -12,8 +14,6 @@ use super::bugs::Bugs;
 use super::reduce::Reduced;
 use super::series::Pods;
 use super::{Campaign, Edition, Ending, Jobs, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
-use crate::config::{Flag, RunSpec, Settings};
-use crate::record::redacted::write_report;
 
 /// The default first seed. It is fixed, so that a resumed command refers to the same runs.
 pub(crate) const FIRST_SEED: u64 = 1;
@@ -189,7 +189,7 @@ impl Summary<'_> {
                 text,
                 "\n- **{}**: {}\n\n  ```sh\n  {}\n  ```\n",
                 failure.name,
-                crate::report::markdown(&failure.sentence),
+                ordeal_report::markdown(&failure.sentence),
                 failure.command
             );
             if let Some(reduced) = &failure.reduced {

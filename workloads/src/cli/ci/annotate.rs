@@ -10,11 +10,9 @@ use clap::{Args, ValueEnum};
 
 use super::exploration;
 use super::{Found, Severity, runs};
-use crate::config::latest;
-use crate::record::redacted;
-use crate::secrets::{self, redact_message};
-use crate::verdict::Grade;
 use nemesis::os::shell::quoted;
+use ordeal_model::{Grade, redact_message, redacted};
+use ordeal_runner::latest;
 
 /// Flags of `annotate`.
 #[derive(Debug, Clone, Args)]
@@ -63,8 +61,9 @@ pub(crate) fn annotate(args: &AnnotateArgs) -> Result<()> {
         });
     let (mut runs, here) = (runs(&args.paths)?, env::current_dir().unwrap_or_default());
     for run in &mut runs {
-        redacted::recall(&run.path, &mut secrets::all());
-        run.commands().for_each(|it| secrets::all().declare(it, &here));
+        redacted::recall(&run.path, &mut ordeal_model::all_secrets());
+        run.commands()
+            .for_each(|it| ordeal_model::all_secrets().declare(it, &here));
         // GitHub needs a path from the repository's root.
         let file = run.file.as_deref().map(Path::new).filter(|file| file.is_file());
         run.file = file.map(|file| file.strip_prefix(&here).unwrap_or(file).display().to_string());

@@ -1,9 +1,9 @@
 //! The results of `crash`, in the forms that CI systems show.
 
 use super::indented;
-use crate::crash::{Summary, Verdict};
-use crate::report::{junit_of_one, markdown};
 use nemesis::os::shell::quoted;
+use ordeal_crash::{Summary, Verdict};
+use ordeal_report::{junit_of_one, markdown};
 
 /// A line with the command that was run, unless the results are too old to record it.
 pub(super) fn command_line(crash: &Summary) -> Option<String> {

@@ -11,13 +11,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+use ordeal_crash::Summary;
+use ordeal_model::results::Results;
+use ordeal_model::{Assessment, Grade, Validity, origin, results, results_below};
 use serde::Deserialize;
-
-use crate::crash::Summary;
-use crate::record::folder::results_below;
-use crate::record::results::Results;
-use crate::record::{origin, results};
-use crate::verdict::{Assessment, Grade, Validity};
 
 pub(crate) use annotate::{AnnotateArgs, annotate};
 pub(crate) use bundle::BundleArgs;

@@ -1,7 +1,8 @@
 //! Tests a system file's rules against made-up error responses, such as a proxy's.
 
+use ordeal_model::{Answer, Bindings, CallTemplate, DriverKind, Outcome, Ruling, System, classify, is_read};
+
 use super::Complaint;
-use crate::system::{Answer, Bindings, CallTemplate, DriverKind, Outcome, Ruling, System, classify, is_read};
 
 /// Statuses after which a write may have taken effect: the system, or a proxy in front of it, gave up waiting.
 const OPEN: [u16; 5] = [500, 502, 503, 504, 408];

@@ -6,11 +6,11 @@ use std::path::Path;
 use nemesis::ArmedHold;
 use nemesis::fault::target::Target;
 use nemesis::fault::{Function, HoldPoint};
+use ordeal_cluster::Cluster;
+use ordeal_model::System;
 use tokio::task::block_in_place;
 
 use super::row;
-use crate::cluster::Cluster;
-use crate::system::System;
 
 /// The most patterns that are suggested.
 const SUGGESTED: usize = 8;

@@ -28,23 +28,18 @@ use checker::history::Value;
 use clap::Args;
 use nemesis::fault::target::Target;
 use nemesis::{FaultKind, NemesisError};
+use ordeal_cluster::{Client, Cluster, Exerciser, StartPlan, guest};
+use ordeal_model::responses::Response;
+use ordeal_model::{
+    CONSISTENCY_MODEL, CallTemplate, Clients, Invocation, Method, Outcome, RunDir, Step, System, is_read,
+    reply_status,
+};
+use ordeal_runner::{Placement, duration, simulates_disk};
 use tokio::task::block_in_place;
 
 use error_replies::unsafe_rules;
 use replication::Writes;
 pub(crate) use trial::trials;
-
-use crate::client::Client;
-use crate::client::exercise::Exerciser;
-use crate::cluster::{Cluster, StartPlan};
-use crate::config::{Placement, duration, simulates_disk};
-use crate::generator::Invocation;
-use crate::record::folder::RunDir;
-use crate::record::responses::Response;
-use crate::simulation::guest;
-use crate::system::{
-    CONSISTENCY_MODEL, CallTemplate, Clients, Method, Outcome, Step, System, is_read, reply_status,
-};
 
 /// How long a ready cluster may take to elect a leader.
 const ELECTED: Duration = Duration::from_secs(5);
@@ -151,7 +146,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &System, placement: &Pla
         (!placement.is_own() && !is_on_loopback && simulates_disk(system)).then(|| power.into()),
     );
     if is_on_loopback {
-        nemesis::say!("{}", crate::cluster::loopback_reason());
+        nemesis::say!("{}", ordeal_cluster::loopback_reason());
     }
     let owner = std::process::id();
     provisioner.enter(system)?;
@@ -284,7 +279,7 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
         return Ok(findings);
     }
     let exclusions =
-        crate::config::exclusions(&system.scope.except, system, members.len(), &cluster.dependencies)?;
+        ordeal_runner::exclusions(&system.scope.except, system, members.len(), &cluster.dependencies)?;
     cluster.nemesis.lock().exclude(exclusions);
     let target = || Target::Named(vec![node.id.clone()]);
     let inject = |fault: FaultKind, what: &str| match block_in_place(|| {

@@ -1,11 +1,10 @@
 //! The `run` command that the doctor suggests for a system.
 
 use super::DoctorArgs;
-use crate::cluster::Isolation;
-use crate::config::{Placement, unsupported_by};
-use crate::system::System;
-use crate::workload::AnyWorkload;
 use nemesis::os::shell::quoted;
+use ordeal_cluster::Isolation;
+use ordeal_model::{AnyWorkload, System};
+use ordeal_runner::{Placement, unsupported_by};
 
 /// The default workload if the system supports it, or else the first that it supports.
 pub(super) fn first_workload(system: &System) -> Option<AnyWorkload> {

@@ -6,8 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
-
-use crate::system::System;
+use ordeal_model::System;
 
 /// The exit code of a doctor whose cluster did not start.
 const NOT_STARTED: i32 = 255;

@@ -8,11 +8,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use checker::history::Value;
+use ordeal_cluster::Client;
+use ordeal_model::{Invocation, Outcome, System};
 
 use super::Complaint;
-use crate::client::Client;
-use crate::generator::Invocation;
-use crate::system::{Outcome, System};
 
 /// The key of the write to a paused node.
 pub(super) const KEY: &str = "doctor-stopped";

@@ -5,12 +5,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use checker::history::Value;
+use ordeal_cluster::{Client, Cluster};
+use ordeal_model::{Clients, Invocation, Member, Outcome, System, is_elsewhere};
 
 use super::{Complaint, ELECTED, NODE, row, shown};
-use crate::client::Client;
-use crate::cluster::{Cluster, Member};
-use crate::generator::Invocation;
-use crate::system::{Clients, Outcome, System, is_elsewhere};
 
 /// How long to keep retrying while every node redirects writes. Some stores have election timeouts of several seconds.
 const SLOW_ELECTION: Duration = Duration::from_secs(15);

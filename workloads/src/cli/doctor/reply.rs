@@ -1,8 +1,7 @@
 //! What a response seems to mean, before any rule has classified it.
 
+use ordeal_model::reply_status;
 use serde_json::Value as Json;
-
-use crate::system::reply_status;
 
 /// The words of a node that cannot serve a request now, in lower case and without separators.
 const UNAVAILABLE: [&str; 16] = [

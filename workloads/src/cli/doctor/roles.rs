@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use nemesis::fault::node::EndStatus;
 use nemesis::{NodeState, Record};
+use ordeal_cluster::Cluster;
+use ordeal_model::System;
 use tokio::task::block_in_place;
 
 use super::{Complaint, row};
-use crate::cluster::Cluster;
-use crate::system::System;
 
 /// How long the processes must stay up after the cluster is ready.
 const WATCHED: Duration = Duration::from_secs(3);

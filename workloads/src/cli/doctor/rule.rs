@@ -7,18 +7,14 @@ use std::time::Duration;
 use anyhow::Result;
 use checker::history::{Header, History, ProcessId};
 use checker::{CheckOptions, ModelName, Verdict};
+use ordeal_cluster::{Client, guest};
+use ordeal_judge::rule::Settling;
+use ordeal_judge::{Note, rule};
+use ordeal_model::recorder::Recorder;
+use ordeal_model::{Invocation, Member, Outcome, OwnWorkload, System};
 use tokio::task::block_in_place;
 
 use super::{Complaint, row};
-use crate::analysis::Note;
-use crate::analysis::rule::{self, Settling};
-use crate::client::Client;
-use crate::cluster::Member;
-use crate::generator::Invocation;
-use crate::record::recorder::Recorder;
-use crate::simulation::guest;
-use crate::system::{Outcome, System};
-use crate::workload::OwnWorkload;
 
 /// The time limit of the check, and of the mutation test.
 const LIMIT: Duration = Duration::from_secs(20);

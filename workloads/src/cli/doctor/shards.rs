@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use checker::history::Value;
+use ordeal_cluster::{Client, Router};
+use ordeal_model::{Invocation, Member, Outcome, System};
 
 use super::row;
-use crate::client::{Client, Router};
-use crate::cluster::Member;
-use crate::generator::Invocation;
-use crate::system::{Outcome, System};
 
 /// The most keys that are written to see whether a node serves only some of them.
 const KEYS_PER_NODE: usize = 20;

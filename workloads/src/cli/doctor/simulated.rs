@@ -3,12 +3,11 @@
 use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context, Result, bail};
+use ordeal_cluster::{Guest, Simulation, kernel};
+use ordeal_model::{RunDir, System};
+use ordeal_runner::guest_inputs;
 
 use super::DoctorArgs;
-use crate::record::folder::RunDir;
-use crate::runner::guest_inputs;
-use crate::simulation::{Guest, Simulation, kernel};
-use crate::system::System;
 
 /// Returns the doctor's exit code.
 pub(super) fn examine(args: &DoctorArgs, system: &System, nodes: u8) -> Result<u8> {

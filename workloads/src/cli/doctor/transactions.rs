@@ -2,13 +2,11 @@
 
 use std::net::SocketAddr;
 
+use ordeal_cluster::Client;
+use ordeal_model::{Invocation, Outcome, Say, System, Workload};
 use serde_json::{Value as Json, json};
 
 use super::{Complaint, row, shown};
-use crate::client::Client;
-use crate::generator::Invocation;
-use crate::system::{Outcome, System};
-use crate::workload::{self, Say, Workload};
 
 /// Operations of `workload` on a fresh system, each with the value that it must return.
 fn script(workload: &Workload, system: &System) -> Vec<(&'static str, Json, Option<Json>)> {
@@ -51,7 +49,7 @@ fn script(workload: &Workload, system: &System) -> Vec<(&'static str, Json, Opti
 /// Runs a few transactions of each such workload, one at a time, so that none may abort.
 pub(super) async fn examine(system: &System, client: &Client, node: SocketAddr) -> Vec<Complaint> {
     let mut findings = Vec::new();
-    for workload in workload::all().filter(|workload| workload.is_interactive(system)) {
+    for workload in ordeal_model::all_workloads().filter(|workload| workload.is_interactive(system)) {
         for (f, value, expected) in script(workload, system) {
             let (invocation, mut answers) = (Invocation::new(f, "", value.into()), Vec::new());
             let outcome = loop {

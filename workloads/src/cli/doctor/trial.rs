@@ -1,11 +1,10 @@
 //! The doctor's trial requests and their expected outcomes.
 
 use checker::history::Value;
+use ordeal_model::transactions::{Step, results, transaction};
+use ordeal_model::{ErrorCode, Invocation, Operation, Outcome, Repeat, System, reply_status};
 
 use super::reply::Reply;
-use crate::generator::{Invocation, Repeat};
-use crate::system::{ErrorCode, Operation, Outcome, System, reply_status};
-use crate::workload::transactions::{Step, results, transaction};
 
 /// A request and its expected outcome.
 #[derive(Debug, Clone)]
@@ -186,8 +185,7 @@ fn others(system: &System) -> Vec<Trial> {
             Invocation::new("set", "doctorx1", Value::Int(1)),
             Expected::Done,
         );
-        let scan =
-            |prefix: &str| crate::workload::scan_request(&Value::map([("prefix".into(), prefix.into())]));
+        let scan = |prefix: &str| ordeal_model::scan_request(&Value::map([("prefix".into(), prefix.into())]));
         trial("scan of its prefix", scan("doctorx"), Expected::Results);
         trial("scan of an empty range", scan("doctory"), Expected::Done);
     }

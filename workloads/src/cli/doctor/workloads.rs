@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use checker::history::Nanos;
+use ordeal_cluster::Client;
+use ordeal_model::{
+    AnyWorkload, Context, ErrorCode, Load, LoadOptions, Member, Next, Outcome, OwnWorkload, Say, System,
+    is_elsewhere,
+};
+use ordeal_runner::unsupported_by;
 
 use super::rule::RuleTrial;
 use super::{Complaint, mark, row, shown};
-use crate::client::Client;
-use crate::cluster::Member;
-use crate::config::unsupported_by;
-use crate::generator::{Context, Next};
-use crate::system::{ErrorCode, Outcome, System, is_elsewhere};
-use crate::workload::{AnyWorkload, Load, LoadOptions, OwnWorkload, Say};
 
 /// How many operations of each workload are sent.
 const OPERATIONS: usize = 40;
@@ -67,7 +67,7 @@ pub(super) async fn examine(
 
 fn is_success(f: &str, outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Ok { .. } | Outcome::Mismatch { .. })
-        || matches!(outcome, Outcome::Info { error } if crate::system::is_unconfirmed_ack(f, error))
+        || matches!(outcome, Outcome::Info { error } if ordeal_model::is_unconfirmed_ack(f, error))
 }
 
 /// For each function, its first success or else its last outcome. Also returns the node that was used last.

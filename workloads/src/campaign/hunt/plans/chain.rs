@@ -8,11 +8,11 @@ use std::time::Duration;
 use nemesis::fault::DiskFault;
 use nemesis::plan::FaultStep;
 use nemesis::{FaultKind, Span};
+use ordeal_model::System;
+use ordeal_runner::promises_recovery;
 
 use crate::campaign::hunt::runs::experiment::{Scenario, Stage};
 use crate::campaign::hunt::space::faults::is_damage;
-use crate::config::promises_recovery;
-use crate::system::System;
 
 /// The run's `--check-gap`. The gap between two scenarios is longer than this, so the run reads the keys through every
 /// node after each scenario.

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::FaultSpec;
+use ordeal_model::scenario::PREFIX;
 
 use super::timeline::Timeline;
 use crate::campaign::hunt::runs::experiment::{Entry, Faults};
 use crate::campaign::hunt::space::faults::{FaultSet, Runnable};
-use crate::system::scenario::PREFIX;
 
 /// The time that is planned for a step. A run goes on until its last step, however long that takes.
 const STEP: Duration = Duration::from_millis(300);
@@ -38,7 +38,7 @@ fn least_tried(scenarios: &[Runnable], past: &[Entry]) -> Option<(Faults, Durati
     let next = scenarios.iter().min_by_key(|it| it.progress(past))?;
     Some((
         next.faults(),
-        (STEP * next.steps).clamp(STEP * 10, crate::config::LONGEST_LOAD),
+        (STEP * next.steps).clamp(STEP * 10, ordeal_runner::LONGEST_LOAD),
     ))
 }
 

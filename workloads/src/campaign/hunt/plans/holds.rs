@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use nemesis::fault::{During, Event, HoldPoint, Meanwhile, Side, StormPart};
 use nemesis::{FaultSpec, Target};
+use ordeal_runner::Hold;
 
 use super::timeline::Timeline;
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::runs::pace::{Failover, Pace};
 use crate::campaign::hunt::space::Space;
 use crate::campaign::hunt::space::faults::{named, target};
-use crate::config::hold::Hold;
 
 /// A sweep is given time for this many failovers and as many restarts, clamped to [`LENGTHS`].
 const PACE: u32 = 12;

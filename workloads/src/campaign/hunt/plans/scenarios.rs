@@ -6,6 +6,9 @@ use std::time::Duration;
 use nemesis::fault::link::Probability;
 use nemesis::fault::{DiskFault, MembershipChange, StormPart};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Span, Target};
+use ordeal_model::Situation;
+use ordeal_runner::triggers::holds_fsyncs;
+use ordeal_runner::{changes_version, promises_recovery};
 use rand::seq::SliceRandom;
 
 use super::bursts;
@@ -13,10 +16,6 @@ use super::timeline::{Timeline, log_uniform, whole_millis};
 use crate::campaign::hunt::runs::experiment::{Entry, Faults};
 use crate::campaign::hunt::runs::pace::{Failover, Pace};
 use crate::campaign::hunt::space::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
-use crate::config::promises_recovery;
-use crate::config::schedule::changes_version;
-use crate::config::triggers::holds_fsyncs;
-use crate::verdict::situation::Situation;
 
 /// The faults that make the leader unavailable.
 const OF_THE_LEADER: [&str; 3] = ["partition-leader", "pause-leader", "kill-leader"];

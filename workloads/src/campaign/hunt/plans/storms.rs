@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use nemesis::FaultKind;
 use nemesis::fault::StormPart::{self, Delay, Hold, Kill, KillAll, KillAtSave, MemberChange, Partition};
+use ordeal_runner::storm::{ROUNDS, mix};
 
 use super::timeline::Timeline;
 use crate::campaign::hunt::runs::pace::Failover;
-use crate::config::storm::{ROUNDS, mix};
 
 /// The shortest and the longest storm. A system that is slow to elect or to start gets longer ones.
 const LENGTHS: (Duration, Duration) = (Duration::from_secs(12), Duration::from_secs(60));

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use nemesis::plan::FaultStep;
 use nemesis::{FaultKind, FaultSpec, NodeId, Target};
+use ordeal_runner::triggers::holds_fsyncs;
+use ordeal_runner::{Settings, removes_leader};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -12,9 +14,6 @@ use crate::campaign::hunt::runs::experiment::{Entry, Faults, Random, Scenario};
 use crate::campaign::hunt::runs::pace::{Failover, Pace};
 use crate::campaign::hunt::space::Space;
 use crate::campaign::hunt::space::faults::{FaultSet, is_damage, killed};
-use crate::config::Settings;
-use crate::config::schedule::removes_leader;
-use crate::config::triggers::holds_fsyncs;
 
 /// The duration of the load before the first fault, so that there is data to lose.
 const WARM_UP: Duration = Duration::from_millis(500);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use nemesis::{FaultKind, FaultSpec, Target};
+use ordeal_runner::Settings;
 
 use super::timeline::Timeline;
 use crate::campaign::hunt::space::faults::{is_pause, killed};
-use crate::config::Settings;
 
 /// The length of such a fault, if the system file has no `longest_timeout`.
 const ASSUMED: Duration = Duration::from_secs(30);

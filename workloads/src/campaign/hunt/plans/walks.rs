@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use nemesis::fault::{Event, Trigger};
 use nemesis::{FaultSpec, NodeId, Span, Target};
+use ordeal_runner::Settings;
 
 use super::timeline::{Timeline, whole_millis};
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::runs::pace::Pace;
 use crate::campaign::hunt::space::Space;
 use crate::campaign::hunt::space::faults::{aimed, at_node, killed};
-use crate::config::Settings;
 
 /// No point starts later than this in a run.
 const TURN: Duration = Duration::from_secs(24);

@@ -6,9 +6,8 @@ use std::fmt::Write;
 use std::path::Path;
 
 use anyhow::Result;
-
-use crate::record::functions::{FunctionCoverage, Reach, TracedFunction};
-use crate::report::Escaped;
+use ordeal_model::functions::{FunctionCoverage, Reach, TracedFunction};
+use ordeal_report::Escaped;
 
 /// Merges the function coverage of the run in `folder` into that of the hunt in `out`.
 pub(crate) fn add_run(out: &Path, folder: &Path) -> Result<()> {

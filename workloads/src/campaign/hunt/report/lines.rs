@@ -1,11 +1,12 @@
 //! The line that a hunt prints for each run.
 
-use super::verdict::verdict;
+use ordeal_model::DoubtKind;
+use ordeal_model::search::Contribution;
+use ordeal_runner::text::Text;
+
 use crate::campaign::Verdict;
 use crate::campaign::hunt::runs::experiment::{Entry, Experiment};
 use crate::campaign::hunt::space::nodes;
-use crate::verdict::DoubtKind;
-use crate::verdict::search::Contribution;
 
 /// The name of a run in the progress display.
 pub(crate) fn label(experiment: &Experiment) -> String {

@@ -4,13 +4,13 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use ordeal_model::redacted::write_report;
+use ordeal_report::{Escaped, STYLE, document, markdown};
 
 use super::functions;
 use super::lines::result;
 use super::summary::Summary;
 use super::verdict::HuntVerdict;
-use crate::record::redacted::write_report;
-use crate::report::{Escaped, STYLE, document, markdown};
 
 /// The file of the HTML report.
 pub(crate) const PAGE: &str = "hunt.html";

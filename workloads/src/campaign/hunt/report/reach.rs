@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::fault::Event;
 use nemesis::{Ability, FaultSpec};
+use ordeal_crash::Coverage;
+use ordeal_judge::count;
+use ordeal_model::Situation;
+use ordeal_runner::{Hold, Untried, mark_as_tried};
 use serde::Serialize;
 
-use crate::analysis::count;
 use crate::campaign::hunt::plans::{described, triggered, walks};
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::search::load::Style;
 use crate::campaign::hunt::search::schedule::List;
 use crate::campaign::hunt::search::{Item, avoid, vary};
 use crate::campaign::hunt::space::Space;
-use crate::config::hold::Hold;
-use crate::crash::Coverage;
-use crate::runner::{Untried, mark_as_tried};
-use crate::verdict::situation::Situation;
 
 /// The most names in a row; `hunt.json` has them all.
 const SHOWN: usize = 5;

@@ -4,27 +4,23 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ordeal_judge::count;
+use ordeal_model::Grade;
+use ordeal_model::functions::FunctionCoverage;
+use ordeal_model::search::{Contribution, End};
 use serde::Serialize;
 
-use super::lines::line;
 use super::reach::{self, Row};
 use super::verdict::{Gaps, HuntVerdict, advised_minutes, needed_budget, verdict};
-use crate::analysis::count;
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::hunt::Hunt;
 use crate::campaign::hunt::crash::CrashStage;
 use crate::campaign::hunt::runs::experiment::{Entry, Experiment, Scenario};
 use crate::campaign::hunt::runs::observe::{Behaviours, Kind};
+use crate::campaign::hunt::search::Search;
 use crate::campaign::hunt::search::schedule::List;
-use crate::campaign::hunt::search::{Item, Search, schedule};
-use crate::campaign::hunt::space::nodes;
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Results, Tally, Verdict};
-use crate::config::text::Text;
-use crate::record::functions::FunctionCoverage;
-use crate::verdict::search::{self, Conclusion, Contribution, End};
-use crate::verdict::situation::Situation;
-use crate::verdict::{DoubtKind, Grade};
 
 /// An invalid run.
 #[derive(Debug, Clone, Serialize)]

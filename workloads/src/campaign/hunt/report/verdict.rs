@@ -2,20 +2,16 @@
 
 use std::time::Duration;
 
+use ordeal_model::search::{Conclusion, Contribution, End};
+use ordeal_model::{DoubtKind, Grade, Situation, search};
 use serde::Serialize;
 
-use crate::analysis::count;
 use crate::campaign::Verdict;
 use crate::campaign::hunt::Hunt;
 use crate::campaign::hunt::crash::CrashStage;
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::search::schedule::List;
 use crate::campaign::hunt::search::{Item, schedule};
-use crate::campaign::hunt::space::nodes;
-use crate::verdict::search;
-use crate::verdict::search::{Conclusion, Contribution, End};
-use crate::verdict::situation::Situation;
-use crate::verdict::{DoubtKind, Grade};
 
 /// The verdict of a hunt, as `hunt.json` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

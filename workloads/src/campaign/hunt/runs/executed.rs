@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use nemesis::plan::{FaultPlan, FaultStep};
 use nemesis::{FaultKind, FaultSpec};
+use ordeal_model::Control;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::finding::Control;
 
 /// The course of one run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use nemesis::Span;
 use nemesis::plan::{FaultPlan, FaultStep};
+use ordeal_model::DoubtKind;
+use ordeal_model::scenario::PREFIX;
+use ordeal_model::search::Contribution;
+use ordeal_runner::STREAM;
 use serde::{Deserialize, Serialize};
 
 use super::executed::Executed;
 use super::load_spec::Load;
 use super::observe::Observation;
 use crate::campaign::{Trial, Verdict};
-use crate::config::schedule::STREAM;
-use crate::system::scenario::PREFIX;
-use crate::verdict::DoubtKind;
-use crate::verdict::search::Contribution;
 
 /// The search's random number generator. It is reseeded for each run, so a resumed hunt needs only its journal.
 pub(crate) type Random = rand::rngs::ChaCha8Rng;
@@ -212,8 +212,8 @@ impl Entry {
         };
         self.experiment.scenario.row().style.is_usual()
             && !self.is_cut_short()
-            && self.experiment.workload != crate::exercise::EXERCISE
-            && crate::workload::Workload::named(&self.experiment.workload).is_none()
+            && self.experiment.workload != ordeal_model::EXERCISE
+            && ordeal_model::Workload::named(&self.experiment.workload).is_none()
             && self.executed.as_ref().is_some_and(|it| !it.is_history_valid)
             && is_undecided
     }

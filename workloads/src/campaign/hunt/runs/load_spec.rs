@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ordeal_model::{Arrivals, KeyChoice, Reserved, Weighed};
+use ordeal_runner::{Flag, RunSpec, text};
 use serde::{Deserialize, Serialize};
-
-use crate::config::{Flag, RunSpec, text};
-use crate::generator::{Arrivals, KeyChoice};
-use crate::workload::{Reserved, Weighed};
 
 /// The fields of a run's spec that the search has chosen for its load.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -10,15 +10,14 @@ use std::path::Path;
 
 use checker::history::{History, Nanos, Operation};
 use nemesis::{FaultKind, Record, Target};
+use ordeal_judge::{Coverage, Entry, Note, Role};
+use ordeal_model::functions::{FunctionCoverage, Reach};
+use ordeal_model::{DoubtKind, Situations};
+use ordeal_runner::{UNTRIED_FILE, Untried};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::analysis::{Coverage, Entry, Note, Role};
 use crate::campaign::hunt::space::faults::killed;
-use crate::record::functions::{FunctionCoverage, Reach};
-use crate::runner::{UNTRIED_FILE, Untried};
-use crate::verdict::DoubtKind;
-use crate::verdict::situation::Situations;
 
 /// The most words in a template. Later ones are mostly values.
 const WORDS: usize = 12;
@@ -258,7 +257,7 @@ impl Observation {
             if line.contains(nemesis::os::node_log::RESTART_LINE) {
                 String::new()
             } else {
-                template(&crate::secrets::redact(&line))
+                template(&ordeal_model::redact(&line))
             }
         });
         let mut pairs = BTreeSet::new();

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ordeal_runner::Settings;
+
 use super::experiment::Entry;
-use crate::config::Settings;
 
 /// The duration assumed until one has been measured.
 const ASSUMED: Duration = Duration::from_secs(1);

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
+use ordeal_model::{owned, write_whole};
 
 use super::experiment::Experiment;
 use crate::campaign::experiment::Subject;
 use crate::campaign::{Ran, Results};
-use crate::record::folder::write_whole;
-use crate::record::owned;
 
 /// The folder, in that of the hunt, with a file for each such run.
 pub(crate) const FOLDER: &str = "started";

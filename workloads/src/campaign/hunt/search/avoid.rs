@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use nemesis::{Ability, FaultSpec};
+use ordeal_model::Stress;
+use ordeal_runner::triggers::holds_fsyncs;
 
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::space::faults::plain;
-use crate::config::triggers::holds_fsyncs;
-use crate::workload::Stress;
 
 /// A fault is left out of this many runs after its first finding, and for good after its second.
 const RESPITE: usize = 4;

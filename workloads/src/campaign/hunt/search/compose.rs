@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::{FaultSpec, Span};
+use ordeal_model::Params;
+use ordeal_runner::storm;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -17,8 +19,6 @@ use crate::campaign::hunt::runs::experiment::{Experiment, Faults, Random, Scenar
 use crate::campaign::hunt::runs::pace::Pace;
 use crate::campaign::hunt::space::Supported;
 use crate::campaign::hunt::space::faults::{FaultSet, plain};
-use crate::config::storm;
-use crate::system::vary::Params;
 
 /// A scenario lasts as long as this many operations take, clamped to [`LENGTHS`]. Fewer operations might leave its run
 /// inconclusive.

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use ordeal_model::Stress;
+
 use super::Search;
 use super::schedule::{List, Slot, Tries};
 use super::table::Sizes;
 use crate::campaign::hunt::runs::experiment::{Entry, Experiment, Scenario};
 use crate::campaign::hunt::space::faults::FaultSet;
 use crate::campaign::hunt::space::{Supported, nodes};
-use crate::workload::Stress;
 
 /// How often a classic scenario is repeated while its runs are inconclusive.
 const CLASSIC_RETRIES: usize = 3;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ordeal_model::{Arrivals, KeyChoice, Reserved, Weighed, is_read};
+use ordeal_runner::{Flag, storm};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
@@ -11,10 +13,6 @@ use crate::campaign::hunt::runs::experiment::Random;
 use crate::campaign::hunt::runs::load_spec::Load;
 use crate::campaign::hunt::runs::pace::Pace;
 use crate::campaign::hunt::space::{Space, Supported};
-use crate::config::{Flag, storm};
-use crate::generator::{Arrivals, KeyChoice};
-use crate::system::is_read;
-use crate::workload::{Reserved, Weighed};
 
 /// Workloads that draw each operation at random, so that any mix of them is a fair test. The others follow a script.
 const RANDOM: [&str; 8] = [

@@ -19,7 +19,6 @@ use rand::SeedableRng;
 use super::args::HuntArgs;
 use super::runs::experiment::{Entry, Experiment, Random, Scenario};
 use super::runs::pace::Pace;
-use super::search::{load, schedule};
 use super::space::Space;
 pub(super) use lists::Item;
 use load::Style;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ordeal_model::Stress;
 use serde::{Deserialize, Deserializer, de};
 
 use super::load::Style;
@@ -11,7 +12,6 @@ use crate::campaign::hunt::plans::{bursts, described, holds, scenarios, storms, 
 use crate::campaign::hunt::runs::experiment::{Entry, Faults, Scenario};
 use crate::campaign::hunt::runs::pace::{Failover, Pace};
 use crate::campaign::hunt::space::{Space, Supported};
-use crate::workload::Stress;
 
 /// What a system must have for a row to apply, besides support for the faults in the row's plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

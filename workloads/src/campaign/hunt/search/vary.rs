@@ -1,12 +1,11 @@
 //! Draws the settings of a run from `[vary]`.
 
+use ordeal_model::{Params, VALUE_SIZE, WRITE_ONCE, can_pad};
+use ordeal_runner::Flag;
 use rand::seq::IndexedRandom;
 
 use crate::campaign::hunt::runs::experiment::{Experiment, Random};
 use crate::campaign::hunt::space::{Space, Supported};
-use crate::config::Flag;
-use crate::system::vary::{Params, VALUE_SIZE, can_pad};
-use crate::workload::WRITE_ONCE;
 
 /// The value sizes of varied runs, unless the table lists its own.
 const SIZES: [&str; 4] = ["0", "0", "1024", "16384"];

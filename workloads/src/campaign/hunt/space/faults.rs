@@ -7,12 +7,12 @@ use anyhow::Result;
 use nemesis::fault::{DiskFault, Event, HoldPoint, MembershipChange, Side, StormPart, Trigger};
 use nemesis::plan::{FaultStep, specs_named};
 use nemesis::{Ability, Exclusions, FaultKind, FaultSpec, NodeId, Shape, Target};
+use ordeal_cluster::ClusterSpec;
+use ordeal_model::{DriverKind, aimed_at_each};
+use ordeal_runner::triggers::unsupported;
+use ordeal_runner::{Settings, storm};
 
-use crate::cluster::ClusterSpec;
-pub(crate) use crate::config::killed;
-use crate::config::triggers::unsupported;
-use crate::config::{Settings, storm};
-use crate::system::{DriverKind, aimed_at_each};
+pub(crate) use ordeal_runner::killed;
 
 /// Standard faults, each with its related faults. Wherever the standard fault is used, the related ones can be injected
 /// too, and the system must tolerate them.

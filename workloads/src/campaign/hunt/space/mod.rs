@@ -10,15 +10,13 @@ use checker::ModelName;
 use nemesis::backend::lab::MAX_NODES;
 use nemesis::plan::specs_named;
 use nemesis::{Ability, FaultSpec};
-
-use super::args::HuntArgs;
-use super::space::runnable;
-use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
-use crate::config::{
+use ordeal_cluster::{NOT_ON_LOOPBACK, loopback_reason};
+use ordeal_model::{AnyWorkload, LoadOptions, Stress, System, WRITE_ONCE, Workload};
+use ordeal_runner::{
     ClusterKind, Flag, LeftOut, RunSpec, Settings, exclusions, is_workload, prefers_write_once, workload,
 };
-use crate::system::System;
-use crate::workload::{AnyWorkload, LoadOptions, Stress, WRITE_ONCE, Workload};
+
+use super::args::HuntArgs;
 use faults::{FaultSet, is_damage};
 
 /// The workloads that most runs use, in order of preference. They expose the most effects of faults.

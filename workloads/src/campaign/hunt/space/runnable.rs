@@ -1,10 +1,10 @@
 //! Which of the user's and the built-in scenarios a hunt can run.
 
 use nemesis::FaultSpec;
+use ordeal_model::scenario::{PREFIX, built_in};
+use ordeal_runner::{Flag, RunSpec, Settings};
 
 use super::faults::{FaultSet, Runnable};
-use crate::config::{Flag, RunSpec, Settings};
-use crate::system::scenario::{PREFIX, built_in};
 
 /// Gives `set` the scenarios that the run `config` with this `spec` allows. Returns the user's other ones, each with
 /// the reason.

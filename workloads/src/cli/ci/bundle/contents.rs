@@ -11,14 +11,13 @@ use super::system::PortableSystem;
 use super::usage::{LARGE, Usage, environment_of, requirements};
 use crate::cli::ci::exploration;
 use crate::cli::ci::{Found, Severity, indented};
-use crate::finding::Finding;
-use crate::record::folder::folders;
-use crate::record::origin::{self, Attributes, Origin, packed_name};
-use crate::record::system_files::{SystemFiles, files_in, is_separator, missing_paths, normalized};
-use crate::record::{program_copy, redacted, traffic};
-use crate::report::markdown;
-use crate::secrets::{STAND_IN, Secrets, starts_key, suspects};
 use nemesis::os::shell::quoted;
+use ordeal_model::origin::{Attributes, Origin, packed_name};
+use ordeal_model::{
+    Finding, STAND_IN, Secrets, SystemFiles, files_in, folders, is_separator, missing_paths, normalized,
+    origin, program_copy, redacted, starts_key, suspects, traffic,
+};
+use ordeal_report::markdown;
 
 /// Printable strings in a binary file are searched for credentials only if they have at least this many bytes.
 const SHORTEST_PART: usize = 8;

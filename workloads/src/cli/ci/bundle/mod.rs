@@ -18,12 +18,11 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use ordeal_model::origin::packed_name;
+use ordeal_model::{Control, STAND_IN, Secrets, Text, suspects};
+use ordeal_runner::latest;
 
 use super::{Found, Severity, runs};
-use crate::config::latest;
-use crate::finding::Control;
-use crate::record::origin::packed_name;
-use crate::secrets::{self, STAND_IN, Secrets, Text, suspects};
 use contents::{Contents, Kind, ORDER, Source};
 use review::Review;
 
@@ -74,7 +73,7 @@ pub(crate) fn bundle(args: &BundleArgs, has_traffic: bool) -> Result<()> {
     let mut review = Review::default();
     let (mut runs, mut contents) = (Vec::new(), Vec::new());
     // What one run shows to be a secret is replaced in all of them.
-    let mut secrets = secrets::all().clone();
+    let mut secrets = ordeal_model::all_secrets().clone();
     for run in given {
         // The evidence of a control's finding is in the control's own folder.
         let folder = run.path.clone();
@@ -486,7 +485,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a folder");
         run(&root.path().join("store/t/1/control"), "2", "false");
         let control = Control::Failed {
-            finding: Box::new(crate::finding::Signature::new("crash").into()),
+            finding: Box::new(ordeal_model::Finding::new(ordeal_model::Signature::new("crash"))),
             folder: "control/t/2".into(),
         };
         let control = serde_json::to_string(&control).expect("JSON");
@@ -521,7 +520,7 @@ mod tests {
 
     #[test]
     fn virtual_environment_is_a_requirement() {
-        use crate::record::origin::confirm_programs;
+        use ordeal_model::origin::confirm_programs;
         let root = tempfile::tempdir().expect("a folder");
         let files = [
             ".venv/pyvenv.cfg",
@@ -592,8 +591,8 @@ mod tests {
 
     #[test]
     fn names_that_artifacts_refuse_are_escaped_and_restored() {
-        use crate::record::origin::confirm_programs;
-        use crate::record::system_files::files_in;
+        use ordeal_model::files_in;
+        use ordeal_model::origin::confirm_programs;
         let root = tempfile::tempdir().expect("a folder");
         let disk = "findings/1/n1/data";
         let names = ["12:00/a?", "12%3A00/a?", "\"<>|*\r\n", "plain"];

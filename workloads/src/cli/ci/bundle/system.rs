@@ -5,9 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use ordeal_model::{SystemFiles, params, replace_word};
 use toml::Value;
-
-use crate::record::system_files::{SystemFiles, params, replace_word};
 
 pub(super) struct PortableSystem {
     pub(super) file: PathBuf,

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::record::folder::folders;
-use crate::record::system_files::normalized;
+use ordeal_model::{folders, normalized};
 
 /// A larger file, such as a program, is packed last and never searched.
 pub(super) const LARGE: u64 = 1_000_000;

@@ -1,0 +1,356 @@
+//! Records the calls of all nodes while the scripts of the situations run.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use checker::history::{History, Nanos, Outcome, Value};
+use nemesis::backend::lab::{LabHandle, NodeSpec};
+use nemesis::disk::{Image, Trace};
+use nemesis::fault::MembershipChange;
+use nemesis::fault::script::Script;
+use nemesis::{Record, Span};
+use ordeal_cluster::{LabProvisioner, other_files};
+use ordeal_judge::{Entry, Note, is_mutation};
+use ordeal_model::{AnyWorkload, RunDir};
+use ordeal_runner::{Player, with_player};
+
+use super::name;
+use super::sequences::expectations;
+use super::setup::{CATCH_UP, LONG_ABSENCE, SNAPSHOT, Setup};
+use super::transfer::WriteLog;
+use crate::recording::{LIMIT, Load, Recording};
+use crate::saved::HISTORY;
+use crate::stacks::Tracer;
+use crate::subject::with_quote;
+use crate::system::SystemSubject;
+
+/// The history's name while it is written. A folder that kept this name would be taken for that of a run.
+const RUNNING_HISTORY: &str = "history.jsonl";
+/// A larger budget does not lengthen the recording.
+const LONGEST_BUDGET: Duration = Duration::from_secs(600);
+/// How long the nodes are left alone before the quiet moment.
+const SETTLING: Duration = Duration::from_millis(300);
+/// The last try at a snapshot transfer lets the node miss this many times as many writes.
+const LAG_FACTOR: u64 = 8;
+/// The step of `snapshot` and `long-absence` during which the node falls behind.
+const LAG_STEP: usize = 1;
+
+/// One run of a script.
+pub(super) struct Episode {
+    pub(super) situation: String,
+    script: Script,
+    pub(super) began: Instant,
+    /// The node whose membership it has changed.
+    pub(super) absent: Option<usize>,
+    has_transfer: bool,
+    /// Why it ended before its last step.
+    pub(super) failure: Option<String>,
+}
+
+pub(super) struct ClusterRecord {
+    pub(super) recording: Recording,
+    pub(super) episodes: Vec<Episode>,
+    /// The first situation for which there was too little time.
+    pub(super) unfinished: Option<String>,
+    /// Why the expected data cannot justify a pass.
+    pub(super) doubt: Option<String>,
+    /// Whether the data is checked with the dumps of `exercise`.
+    pub(super) has_dumps: bool,
+    /// A moment without load or faults, after the first episode.
+    pub(super) quiet: Instant,
+    pub(super) end: Instant,
+    /// Whether a node changed files outside its data directory. The states lack those changes.
+    pub(super) has_other_files: bool,
+    /// With `exercise`, this has only the expected dumps.
+    history: Vec<u8>,
+    /// The time of each event of the history, and the offset of its line.
+    lines: Vec<(Instant, usize)>,
+}
+
+impl ClusterRecord {
+    /// The distinct situations, in order.
+    pub(super) fn situations(&self) -> Vec<&str> {
+        let names = self.episodes.iter().map(|it| it.situation.as_str());
+        let is_first =
+            |(place, name): &(usize, &str)| self.episodes[..*place].iter().all(|it| it.situation != *name);
+        names.enumerate().filter(is_first).map(|(_, name)| name).collect()
+    }
+
+    pub(super) fn episode_at(&self, at: Instant) -> &Episode {
+        &self.episodes[self
+            .episodes
+            .partition_point(|it| it.began <= at)
+            .saturating_sub(1)]
+    }
+
+    pub(super) fn history_before(&self, at: Instant) -> &[u8] {
+        let next = self.lines.get(self.lines.partition_point(|(time, _)| *time < at));
+        &self.history[..next.map_or(self.history.len(), |(_, offset)| *offset)]
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Recorder<'a> {
+    pub(super) subject: &'a SystemSubject,
+    pub(super) setup: &'a Setup,
+    pub(super) handle: &'a LabHandle,
+}
+
+/// A recording in progress.
+struct Session<'a, 'b> {
+    player: &'a mut Player<'b>,
+    dir: &'a RunDir,
+    deadline: Instant,
+    episodes: Vec<Episode>,
+    unfinished: Option<String>,
+    load: Load,
+}
+
+impl Recorder<'_> {
+    /// Records all situations, in at most two thirds of `budget`. It needs a thread of its own.
+    pub(super) fn record(self, dir: &RunDir, budget: Duration) -> Result<ClusterRecord> {
+        let (began, budget) = (Instant::now(), budget.min(LONGEST_BUDGET));
+        let record = self.with_cluster(dir, None, |player| {
+            let folders = Vec::from_iter((0..self.setup.config.nodes).map(|it| dir.join(name(it).as_str())));
+            let load_dirs = || {
+                folders
+                    .iter()
+                    .map(|it| other_files(it))
+                    .collect::<Result<Vec<_>>>()
+            };
+            let mut session = Session::new(player, dir, began + budget * 2 / 3);
+            session.play(&self.setup.scripts[0])?;
+            std::thread::sleep(SETTLING);
+            let (quiet, dirs) = (Instant::now(), load_dirs()?);
+            let is_lag =
+                |it: &&Script| self.setup.is_built_in && [SNAPSHOT, LONG_ABSENCE].contains(&&*it.name);
+            let mut lags = Vec::from_iter(self.setup.scripts.iter().filter(is_lag).cloned());
+            for script in &self.setup.scripts[1..] {
+                match is_lag(&script) {
+                    true => session.transfer_snapshot(
+                        std::mem::take(&mut lags),
+                        began + budget / 3,
+                        budget / 5,
+                    )?,
+                    false => session.play(script)?,
+                }
+            }
+            session.load.notes.extend_from_slice(&self.setup.skipped);
+            let (end, traces) = (Instant::now(), take_traces(session.player)?);
+            let (config, mut history) = (&self.setup.config, std::fs::read(dir.join(RUNNING_HISTORY))?);
+            let mut doubt = None;
+            if config.workload == AnyWorkload::Sequences && session.load.failure.is_none() {
+                (history, doubt) = expectations(session.player, config, &history)?;
+            }
+            let digests = |dirs: &[Image]| Vec::from_iter(dirs.iter().map(Image::digest));
+            Ok(ClusterRecord {
+                has_other_files: digests(&dirs) != digests(&load_dirs()?),
+                lines: lines(&history, session.player),
+                recording: Recording::new(traces, dirs, session.load)?,
+                episodes: session.episodes,
+                unfinished: session.unfinished,
+                doubt,
+                has_dumps: config.workload == AnyWorkload::Sequences,
+                quiet,
+                end,
+                history,
+            })
+        });
+        // There is no history if the cluster did not start.
+        let _ = std::fs::rename(dir.join(RUNNING_HISTORY), dir.join(HISTORY));
+        record
+    }
+
+    /// Records `episodes` again, for at most `limit`, while `tracer` takes the stacks.
+    pub(super) fn repeat(
+        self,
+        dir: &RunDir,
+        episodes: &[Episode],
+        tracer: &Arc<Tracer>,
+        limit: Duration,
+    ) -> Result<Recording> {
+        let deadline = Instant::now() + limit;
+        self.with_cluster(dir, Some(tracer.clone()), |player| {
+            let tracer = tracer.clone();
+            player
+                .lab()?
+                .before_each_call(Arc::new(move |call| tracer.before_change(call)));
+            for episode in episodes.iter().take_while(|_| Instant::now() < deadline) {
+                player.play(&episode.script, deadline)?;
+            }
+            Recording::new(take_traces(player)?, Vec::new(), Load::default())
+        })
+    }
+
+    fn with_cluster<T>(
+        self,
+        dir: &RunDir,
+        tracer: Option<Arc<Tracer>>,
+        work: impl FnOnce(&mut Player<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let adapt = move |spec: &mut NodeSpec| {
+            spec.forward.clear();
+            spec.disk.record_limit = Some(LIMIT);
+            tracer.iter().for_each(|tracer| tracer.wrap(spec));
+        };
+        let (binary, bug) = (self.subject.binary().clone(), self.subject.source.bug.clone());
+        let mut provisioner =
+            LabProvisioner::entered(self.handle.isolate_thread(&[])?, binary, bug, Box::new(adapt));
+        with_player(&self.setup.config, &mut provisioner, dir, work)
+    }
+}
+
+impl<'a, 'b> Session<'a, 'b> {
+    fn new(player: &'a mut Player<'b>, dir: &'a RunDir, deadline: Instant) -> Self {
+        let load = Load {
+            startup: player.startup,
+            ..Load::default()
+        };
+        Self {
+            player,
+            dir,
+            deadline,
+            episodes: Vec::new(),
+            unfinished: None,
+            load,
+        }
+    }
+
+    fn history(&self) -> Result<History> {
+        Ok(History::open(
+            self.dir.join(RUNNING_HISTORY),
+            &Default::default(),
+        )?)
+    }
+
+    /// Runs a script, unless a node has crashed or the time is up, and notes what the history shows of it.
+    fn play(&mut self, script: &Script) -> Result<()> {
+        let began = Instant::now();
+        if self.load.failure.is_some() || began >= self.deadline && !self.episodes.is_empty() {
+            self.unfinished.get_or_insert_with(|| script.name.clone());
+            return Ok(());
+        }
+        self.player.play(script, self.deadline)?;
+        let mut episode = Episode {
+            situation: script.name.clone(),
+            script: script.clone(),
+            began,
+            absent: None,
+            has_transfer: false,
+            failure: None,
+        };
+        let history = self.history()?;
+        let events = history.nemesis_events();
+        for event in &events[events.partition_point(|it| self.player.instant(it.time) < began)..] {
+            self.note(&mut episode, Entry::of(event));
+        }
+        let writes = history
+            .operations()
+            .filter(|it| it.outcome() == Outcome::Ok && is_mutation(it.f(), &it.input()));
+        self.load.acknowledged = writes
+            .filter_map(|it| Some(self.player.instant(it.completed_at()?)))
+            .collect();
+        self.load.acknowledged.sort_unstable();
+        self.load.results = vec![Value::Nil; self.load.acknowledged.len()];
+        self.episodes.push(episode);
+        Ok(())
+    }
+
+    fn note(&mut self, episode: &mut Episode, entry: Entry) {
+        match entry {
+            Entry::Note(Note::SnapshotTransfer { .. }) => episode.has_transfer = true,
+            Entry::Note(Note::Step { failure: Some(_), .. }) if Instant::now() >= self.deadline => {
+                self.unfinished.get_or_insert_with(|| episode.situation.clone());
+            }
+            Entry::Note(Note::Step {
+                step,
+                failure: Some(why),
+                ..
+            }) => {
+                episode.failure = Some(format!("{step}: {why}"));
+            }
+            Entry::Record(Record::Applied(applied)) => {
+                let mut changes = applied.effect.members.iter();
+                if let Some((node, _)) = changes.find(|(_, change)| **change != MembershipChange::Transfer) {
+                    episode.absent = (0..).find(|place| name(*place) == *node);
+                }
+            }
+            Entry::Record(Record::Crashed { node, .. }) => {
+                let how = format!("node {node} crashed in the situation `{}`", episode.situation);
+                let log = self.dir.join(node.as_str()).join(ordeal_judge::node_log::LOG);
+                self.load.failure.get_or_insert(with_quote(how, &log));
+            }
+            _ => {}
+        }
+    }
+
+    /// Lets a node miss more and more writes, each time for at most `longest_lag`, until it gets a snapshot. It plays
+    /// `scripts`, and then the last of them with more writes. No further try begins after `until`.
+    fn transfer_snapshot(
+        &mut self,
+        mut scripts: Vec<Script>,
+        until: Instant,
+        longest_lag: Duration,
+    ) -> Result<()> {
+        let (Some(mut longer), mut missed) = (scripts.last().cloned(), 0) else {
+            return Ok(());
+        };
+        let count = &mut longer.steps[LAG_STEP].options.count;
+        *count = count.map(|it| it * LAG_FACTOR);
+        scripts.push(longer);
+        for mut script in scripts {
+            SNAPSHOT.clone_into(&mut script.name);
+            script.steps[LAG_STEP].options.within = Some(Span(longest_lag));
+            let (before, writes) = (self.load.acknowledged.len(), WriteLog::start(&self.player.lab()?));
+            self.play(&script)?;
+            let history = self.history()?;
+            let Some(episode) = self.episodes.last_mut().filter(|it| it.situation == SNAPSHOT) else {
+                return Ok(());
+            };
+            let since = history
+                .operations()
+                .filter(|it| self.player.instant(it.invoked_at()) >= episode.began);
+            if episode.has_transfer || writes.shows_transfer(since) {
+                return Ok(());
+            }
+            CATCH_UP.clone_into(&mut episode.situation);
+            missed = self.load.acknowledged.len() - before;
+            if episode.failure.is_some() || Instant::now() > until {
+                break;
+            }
+        }
+        self.load.notes.push(format!(
+            "no snapshot transfer was seen after a node had missed about {missed} writes. If the store has them, set \
+             `snapshot_log`, lower its thresholds, or increase --budget"
+        ));
+        Ok(())
+    }
+}
+
+fn take_traces(player: &Player<'_>) -> Result<Vec<Trace>> {
+    let lab = player.lab()?;
+    Ok(lab
+        .nodes()
+        .iter()
+        .filter_map(|node| lab.take_trace(node))
+        .collect())
+}
+
+/// The time and the offset of each event in `history`.
+fn lines(history: &[u8], player: &Player<'_>) -> Vec<(Instant, usize)> {
+    #[derive(serde::Deserialize)]
+    struct Timed {
+        time: u64,
+    }
+    let mut end = 0;
+    let timed = |line: &[u8]| {
+        end += line.len();
+        let event: Timed = serde_json::from_slice(line).ok()?;
+        Some((player.instant(Nanos(event.time)), end - line.len()))
+    };
+    history
+        .split_inclusive(|byte| *byte == b'\n')
+        .filter_map(timed)
+        .collect()
+}

@@ -1,0 +1,337 @@
+//! The load of `[exercise]`. The result of each write is the dump after it, and a recovered dump must be one of those.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use anyhow::Result;
+use checker::history::Value;
+use ordeal_model::{Change, DUMP, Dump, Durability, Invocation, Owner, REQUEST, Sequences, abridged};
+
+use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
+
+/// The number of the only round, and how many sets of keys it has. Further sequences use them again.
+pub(super) const ROUND: (usize, usize) = (1, 30);
+/// The writes before each of the two restarts. The others are the growth.
+const STRETCH: usize = 25;
+/// After this many writes, every dump request is expected to have some data to return.
+pub(super) const TYPICAL_WRITES: usize = 2 * STRETCH;
+/// A request is considered ineffective if it was sent at least this many times and never changed the dump.
+const OFTEN: usize = 10;
+
+pub(super) struct Exercise {
+    writes: OnceLock<Vec<Invocation>>,
+    /// Maps the text of each request to the request's name.
+    names: OnceLock<BTreeMap<String, String>>,
+    fewest_writes: usize,
+}
+
+impl Exercise {
+    pub(super) fn new(fewest_writes: usize) -> Self {
+        Self {
+            writes: OnceLock::new(),
+            names: OnceLock::new(),
+            fewest_writes,
+        }
+    }
+
+    fn name(&self, write: &Invocation) -> Option<&String> {
+        self.names.get()?.get(write.value.as_str()?)
+    }
+
+    /// If most kinds of request never changed the dump, returns a message that explains why the result is inconclusive.
+    fn ineffective(&self, past: Past<'_>) -> Option<String> {
+        let mut effects = BTreeMap::<&str, Vec<bool>>::new();
+        for (write, dumps) in past.writes.iter().skip(1).zip(past.results.windows(2)) {
+            effects
+                .entry(self.name(write)?)
+                .or_default()
+                .push(dumps[0] != dumps[1]);
+        }
+        let all = effects.len();
+        effects.retain(|_, it| it.len() >= OFTEN && !it.contains(&true));
+        (2 * effects.len() > all).then(|| {
+            format!(
+                "{} of {all} requests never changed the dump: {}. Check them with `workloads run --workload exercise`",
+                effects.len(),
+                abridged(&Vec::from_iter(effects.into_keys()).join(", "))
+            )
+        })
+    }
+}
+
+fn changes(from: &Value, to: &Value) -> Vec<Change> {
+    let [from, to] = [from, to].map(|value| {
+        let mut dump = Dump::default();
+        dump.advance(&value.to_json());
+        dump
+    });
+    from.changes(&to)
+}
+
+/// A field in which two recorded dumps differ.
+pub(super) fn change(from: &Value, to: &Value) -> Option<Change> {
+    changes(from, to).into_iter().next()
+}
+
+/// Whether any of the changes affects `path` itself, one of its descendants or one of its ancestors.
+fn touches(changes: &[Change], path: &str) -> bool {
+    changes.iter().any(|it| {
+        it.path
+            .split('/')
+            .zip(path.split('/'))
+            .all(|(own, other)| own == other)
+    })
+}
+
+/// Whether `write` acts on the keys that `path` belongs to. Always true if `path` belongs to no key.
+fn is_related(write: &Invocation, path: &str) -> bool {
+    Owner::of(path).is_none_or(|owner| owner.prefix() == write.key)
+}
+
+/// Explains a dump, `found`, that matches no state that the store ever had. Returns a field in which it differs from
+/// `dumps[last]`, and the index of the write to blame. If the only such fields are those that the interrupted write
+/// (`last + 1`) changes, that write is blamed. Otherwise the blame goes to the write whose effect on the field is
+/// missing, or else to the last write that changed the field.
+fn blame(
+    writes: &[Invocation],
+    dumps: &[Value],
+    last: usize,
+    found: &Value,
+) -> Option<(Change, Option<usize>)> {
+    let wrong = changes(&dumps[last], found);
+    let interrupted = dumps
+        .get(last + 1)
+        .map(|it| changes(&dumps[last], it))
+        .unwrap_or_default();
+    let Some(change) = wrong.iter().find(|it| !touches(&interrupted, &it.path)) else {
+        return Some((wrong.into_iter().next()?, Some(last + 1)));
+    };
+    let differs = |from: &Value, to: &Value| from != to && touches(&changes(from, to), &change.path);
+    let related = (1..=last)
+        .rev()
+        .filter(|it| is_related(&writes[*it], &change.path));
+    // Stop after a few matching writes, because each comparison reads a whole dump.
+    let changers = Vec::from_iter(
+        related
+            .filter(|it| differs(&dumps[it - 1], &dumps[*it]))
+            .take(OFTEN),
+    );
+    let missing = changers.iter().find(|it| !differs(&dumps[**it - 1], found));
+    Some((change.clone(), missing.or(changers.first()).copied()))
+}
+
+fn violation(symptom: Symptom, what: &str, Change { path, from, to }: Change) -> Violation {
+    Violation::new(symptom, format!("{what}: {path} was {from}, and is now {to}"))
+}
+
+impl Workload for Exercise {
+    /// The first write is only a dump, so that the state before the first request is known.
+    fn draw_from(&self, mut sequences: Sequences) {
+        let (mut writes, mut names) = (vec![Invocation::new(DUMP, "", Value::Nil)], BTreeMap::new());
+        for number in 0.. {
+            if number >= ROUND.1 && writes.len() >= self.fewest_writes {
+                break;
+            }
+            let prefix = Owner {
+                round: ROUND.0,
+                sequence: number % ROUND.1,
+            }
+            .prefix();
+            for request in sequences.draw() {
+                writes.push(Invocation::new(
+                    REQUEST,
+                    &prefix,
+                    Value::from(request.text.as_str()),
+                ));
+                names.insert(request.text, request.name);
+            }
+        }
+        self.writes.get_or_init(|| writes);
+        self.names.get_or_init(|| names);
+    }
+
+    fn steps(&self) -> Vec<Step> {
+        let stretches = self
+            .writes
+            .get()
+            .into_iter()
+            .flat_map(|it| it.chunks(STRETCH))
+            .zip([Step::Reopen, Step::Kill]);
+        stretches
+            .flat_map(|(writes, end)| writes.iter().cloned().map(Step::Write).chain([end]))
+            .collect()
+    }
+
+    fn growth(&self, number: usize) -> Option<Invocation> {
+        self.writes.get()?.get(2 * STRETCH + number).cloned()
+    }
+
+    fn reads(&self, _past: Past<'_>) -> Result<Vec<Read>> {
+        Ok(vec![(DUMP, String::new(), Value::Nil)])
+    }
+
+    fn further_writes(&self) -> Vec<Invocation> {
+        Vec::new()
+    }
+
+    fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
+        // A request that timed out has no dump, so any state may be its effect.
+        let (Some(last), Some(dumps), [(_, found)]) = (
+            past.acknowledged.checked_sub(1),
+            past.results.get(..past.writes.len()),
+            &recovered[..],
+        ) else {
+            return Ok(None);
+        };
+        let (symptom, what, blamed) = match (dumps.iter().rposition(|it| it == found), promise) {
+            (_, Durability::Opens) | (Some(_), Durability::Prefix) => return Ok(None),
+            (Some(place), _) if place >= last => return Ok(None),
+            (Some(place), _) => {
+                let (lost, mut wrong) = (changes(found, &dumps[place + 1]), changes(&dumps[last], found));
+                wrong.sort_by_key(|it| !touches(&lost, &it.path));
+                let blamed = wrong.into_iter().next().map(|it| (it, Some(place + 1)));
+                (Symptom::LostWrite, "the dump is an earlier one", blamed)
+            }
+            (None, _) => (
+                Symptom::WrongData,
+                "the dump is neither the one before the last request nor the one after it",
+                blame(past.writes, dumps, last, found),
+            ),
+        };
+        Ok(blamed.map(|(change, place)| {
+            let texts = past.writes.iter().filter(|it| is_related(it, &change.path));
+            let texts = Vec::from_iter(
+                texts.filter_map(|it| Some(abridged(&it.value.as_str()?.replace("{prefix}", &it.key)))),
+            );
+            let unowned = Owner::of(&change.path).is_none().then(|| change.field());
+            let mut violation = violation(symptom, what, change);
+            violation.request = place.and_then(|it| self.name(&past.writes[it])).cloned();
+            violation.text.extend(
+                violation
+                    .request
+                    .iter()
+                    .map(|it| format!(". It was written by `{it}`")),
+            );
+            violation.text += &format!(
+                ". Its last requests: {}",
+                texts[texts.len().saturating_sub(4)..].join("; ")
+            );
+            if let Some(field) = unowned.filter(|_| !dumps.contains(found)) {
+                violation.text +=
+                    &format!(". If a restart may change \"{field}\", add it to `ignore` of [exercise]");
+            }
+            violation
+        }))
+    }
+
+    fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation> {
+        let change =
+            change(&recovered.first()?.1, &again.first()?.1).filter(|_| promise != Durability::Opens)?;
+        Some(violation(Symptom::WrongData, "the dump has changed", change))
+    }
+
+    fn doubt(&self, past: Past<'_>, _found: &Observed) -> Result<Option<String>> {
+        let doubt = "the dump never changed, so it cannot show a difference. Check it with `workloads run --workload exercise`";
+        Ok(past
+            .results
+            .windows(2)
+            .all(|pair| pair[0] == pair[1])
+            .then(|| doubt.to_owned())
+            .or_else(|| self.ineffective(past)))
+    }
+
+    fn own_reads(&self) -> Option<Arc<[&'static str]>> {
+        Some(Arc::from([DUMP]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ordeal_model::DumpRules;
+    use serde_json::{Value as Json, json};
+
+    use super::*;
+
+    fn dump(entry: &Json) -> Value {
+        Value::from(
+            DumpRules::default()
+                .read(json!({"r1s0k1": entry}), 1)
+                .since(&Dump::default()),
+        )
+    }
+
+    /// Builds a workload, its writes and the dump after each write. Each step gives a request's name and the dump entry
+    /// that results from it.
+    fn load(steps: &[(&str, Json)]) -> (Exercise, Vec<Invocation>, Vec<Value>) {
+        let exercise = Exercise::new(0);
+        exercise.names.get_or_init(|| {
+            steps
+                .iter()
+                .map(|it| (it.0.to_owned(), it.0.to_owned()))
+                .collect()
+        });
+        let writes = steps
+            .iter()
+            .map(|it| Invocation::new(REQUEST, "r1s0k", Value::from(it.0)));
+        (
+            exercise,
+            writes.collect(),
+            steps.iter().map(|it| dump(&it.1)).collect(),
+        )
+    }
+
+    #[test]
+    fn violation_names_the_request_whose_effect_is_wrong() {
+        let (exercise, writes, results) = load(&[
+            ("", json!({})),
+            ("set", json!({"value": "a"})),
+            ("append", json!({"value": "ab"})),
+            ("upper", json!({"value": "AB"})),
+            ("label", json!({"value": "AB", "label": 1})),
+            ("move", json!({"value": "AB", "label": 1, "from": 1, "to": 1})),
+        ]);
+        let past = Past {
+            writes: &writes,
+            acknowledged: 5,
+            results: &results,
+            ..Past::default()
+        };
+        for (recovered, expected) in [
+            (json!({"value": "AB", "label": 1}), None),
+            (json!({"value": "AB"}), Some("label")),
+            (json!({"value": "a", "label": 1}), Some("append")),
+            (
+                json!({"value": "?", "label": 1, "from": 1, "to": 1}),
+                Some("upper"),
+            ),
+            (json!({"value": "AB", "label": 1, "to": 1}), Some("move")),
+        ] {
+            let observed = vec![((DUMP, String::new(), Value::Nil), dump(&recovered))];
+            let violation = exercise
+                .check(past, &observed, Durability::Acknowledged)
+                .expect("checked");
+            assert_eq!(
+                violation.map(|it| it.request).as_ref().map(Option::as_deref),
+                expected.map(Some),
+                "{recovered}"
+            );
+        }
+    }
+
+    #[test]
+    fn load_is_doubted_if_most_requests_change_nothing() {
+        for (names, is_doubted) in [(&["set", "put", "patch"][..], true), (&["set", "put"], false)] {
+            let steps = (0..=OFTEN).flat_map(|round| names.iter().map(move |name| (*name, json!(round))));
+            let (exercise, writes, results) = load(&Vec::from_iter(steps));
+            let past = Past {
+                writes: &writes,
+                results: &results,
+                ..Past::default()
+            };
+            assert_eq!(
+                exercise.doubt(past, &Vec::new()).expect("checked").is_some(),
+                is_doubted
+            );
+        }
+    }
+}

@@ -1,0 +1,363 @@
+//! The built-in load: sets, appends, deletes and transactions on a few keys, with values that cross pages.
+
+use anyhow::Result;
+use checker::history::Value;
+use ordeal_model::{Durability, Encoding, Invocation, System};
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use serde_json::json;
+
+use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
+
+/// The keys. Replays of stored findings read these, so they must not change.
+const KEYS: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "list", "later"];
+/// How many of the [`KEYS`], from the first, are set and deleted.
+const REGISTERS: usize = 6;
+/// The steps, one letter each: `s` and `S` set a small or a large value, `t` and `T` are transactions of small or large
+/// values, `a` appends, `d` deletes, `m` runs maintenance, `r` reopens and `k` kills. Each kind of write follows each
+/// kind of maintenance or restart, and writes go to both a new and a reused log.
+const SCRIPT: &str = "sSsaTdt m sSaT r sSta m Tsd m sS k saT m s r";
+/// The writes of the growth, repeated. `N` gives a new key a large value. Most bytes become garbage, which stores compact.
+const GROWTH: &[u8] = b"NSTNSd";
+/// Of the keys other than [`KEYS`], this many of the newest are read, and as many of the older ones.
+const SAMPLE: usize = 6;
+/// The lengths of large values: between one page and three.
+const LARGE: std::ops::Range<usize> = 4200..9000;
+
+pub(super) struct KeyValue {
+    seed: u64,
+    /// Whether values may be strings, and so large.
+    has_strings: bool,
+    operations: Vec<String>,
+}
+
+impl KeyValue {
+    pub(super) fn new(system: &System, seed: u64) -> Self {
+        Self {
+            seed,
+            has_strings: system.has_strings(),
+            operations: system.operation.keys().cloned().collect(),
+        }
+    }
+
+    fn has(&self, f: &str) -> bool {
+        self.operations.iter().any(|name| name == f)
+    }
+
+    /// A value that no other write has. A large one does not compress.
+    fn value(&self, number: usize, is_large: bool, rng: &mut ChaCha8Rng) -> Value {
+        if !is_large || !self.has_strings {
+            return Value::Int(number as i64);
+        }
+        let letters = (0..rng.random_range(LARGE)).map(|_| char::from(rng.sample(rand::distr::Alphanumeric)));
+        Value::from(format!("v{number}-{}", String::from_iter(letters)))
+    }
+
+    /// The write for a `letter` of the load. `number` makes its values unique, and `turn` chooses its keys.
+    fn write(&self, letter: char, number: usize, turn: usize, rng: &mut ChaCha8Rng) -> Invocation {
+        let (is_large, key) = (letter.is_uppercase(), |offset: usize| {
+            KEYS[(turn + offset) % REGISTERS]
+        });
+        match letter {
+            'n' | 'N' => Invocation::new("set", format!("k{number}"), self.value(number, is_large, rng)),
+            'a' if self.has("append") && self.has_strings => {
+                Invocation::new("append", "list", Value::from(format!("{number},")))
+            }
+            'd' if self.has("delete") => Invocation::new("delete", key(REGISTERS - 1), Value::Nil),
+            't' | 'T' if self.has("txn") && self.has_strings => {
+                let set = |part: usize| {
+                    let value = self.value(number + part, is_large && part > 0, rng).to_json();
+                    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                    json!({"op": "set", "key": key(part * 2), "value": text})
+                };
+                Invocation::new(
+                    "txn",
+                    "",
+                    Value::from(json!({"compare": [], "then": Vec::from_iter((0..3).map(set))})),
+                )
+            }
+            _ => Invocation::new("set", key(0), self.value(number, is_large, rng)),
+        }
+    }
+
+    fn rng(&self, stream: usize) -> ChaCha8Rng {
+        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
+        rng.set_stream(stream as u64);
+        rng
+    }
+}
+
+impl Workload for KeyValue {
+    fn steps(&self) -> Vec<Step> {
+        let (mut rng, mut turns) = (self.rng(0), 0..);
+        let step = |(place, letter): (usize, char)| match letter {
+            'm' => self.has("maintain").then_some(Step::Maintain),
+            'r' => Some(Step::Reopen),
+            'k' => Some(Step::Kill),
+            _ => Some(Step::Write(self.write(
+                letter,
+                place * 10 + 1,
+                turns.next()?,
+                &mut rng,
+            ))),
+        };
+        SCRIPT
+            .replace(' ', "")
+            .chars()
+            .enumerate()
+            .filter_map(step)
+            .collect()
+    }
+
+    fn independent_write(&self, number: usize) -> Option<Invocation> {
+        let (letter, unique) = (['n', 'n', 'N'][number % 3], 1000 + number);
+        Some(self.write(letter, unique, 0, &mut self.rng(unique)))
+    }
+
+    fn is_idempotent(&self, write: &Invocation) -> bool {
+        write.f != "append"
+    }
+
+    fn growth(&self, number: usize) -> Option<Invocation> {
+        let (letter, unique) = (GROWTH[number % GROWTH.len()], 10_000 + number * 10);
+        Some(self.write(
+            letter.into(),
+            unique,
+            number + number / GROWTH.len(),
+            &mut self.rng(unique),
+        ))
+    }
+
+    fn reads(&self, past: Past<'_>) -> Result<Vec<Read>> {
+        let keys = past.writes.iter().map(|write| write.key.as_str());
+        let added = Vec::from_iter(keys.filter(|key| !key.is_empty() && !KEYS.contains(key)));
+        let (older, newest) = added.split_at(added.len().saturating_sub(SAMPLE));
+        let older = older.iter().step_by(older.len().div_ceil(SAMPLE).max(1));
+        let keys = KEYS.iter().chain(older).chain(newest);
+        Ok(keys.map(|key| ("get", (*key).to_owned(), Value::Nil)).collect())
+    }
+
+    fn further_writes(&self) -> Vec<Invocation> {
+        vec![
+            Invocation::new("set", "later", Value::Int(9001)),
+            Invocation::new("set", "k0", Value::Int(9002)),
+        ]
+    }
+
+    fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
+        let empty = recovered.iter().map(|(read, _)| (read.clone(), Value::Nil));
+        Ok(check_from(empty.collect(), past, recovered, promise))
+    }
+
+    fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation> {
+        let writes = &self.further_writes();
+        let past = Past {
+            writes,
+            acknowledged: writes.len(),
+            ..Past::default()
+        };
+        check_from(recovered.clone(), past, again, promise)
+    }
+}
+
+/// Checks that `found` results from applying a prefix of the writes to `state`, and that `promise` allows that prefix.
+fn check_from(
+    mut state: Observed,
+    past: Past<'_>,
+    found: &Observed,
+    promise: Durability,
+) -> Option<Violation> {
+    // Concurrent writes each set a key of their own. If any order of them explains `found`, then so does the one in
+    // which those that are missing come last.
+    let mut order = Vec::from_iter(past.writes.iter().enumerate());
+    for batch in past.batches {
+        order[batch.clone()].sort_by_key(|(_, write)| {
+            found
+                .iter()
+                .any(|((_, key, _), value)| *key == write.key && *value != write.value)
+        });
+    }
+    let (mut expected, mut lost) = (state.clone(), past.acknowledged);
+    let mut fewest_lost = (state == *found).then_some(lost);
+    for (place, write) in order {
+        apply(&mut state, write);
+        lost -= usize::from(place < past.acknowledged);
+        if state == *found {
+            fewest_lost = Some(lost);
+        }
+    }
+    let (symptom, summary) = match (fewest_lost, promise) {
+        (_, Durability::Opens) | (Some(_), Durability::Prefix) | (Some(0), _) => return None,
+        (Some(lost), _) => (
+            Symptom::LostWrite,
+            format!(
+                "the store has lost the last {lost} of {} acknowledged writes",
+                past.acknowledged
+            ),
+        ),
+        (None, _) => (
+            Symptom::WrongData,
+            "the store holds data that no prefix of the writes explains".to_owned(),
+        ),
+    };
+    for write in &past.writes[..past.acknowledged] {
+        apply(&mut expected, write);
+    }
+    let differing = found
+        .iter()
+        .zip(&expected)
+        .filter(|(found, expected)| found != expected);
+    let differing = differing.map(|(((_, key, _), found), (_, expected))| {
+        format!("{key} is {} instead of {}", show(found), show(expected))
+    });
+    Some(Violation::new(
+        symptom,
+        format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),
+    ))
+}
+
+fn apply(state: &mut Observed, write: &Invocation) {
+    let mut change = |key: &str, new: &dyn Fn(&Value) -> Value| {
+        if let Some((_, value)) = state.iter_mut().find(|((_, read, _), _)| read == key) {
+            *value = new(value);
+        }
+    };
+    match write.f {
+        "append" => change(&write.key, &|old| {
+            Value::from(
+                [old, &write.value]
+                    .map(|part| part.as_str().unwrap_or_default())
+                    .concat(),
+            )
+        }),
+        "txn" => {
+            for set in write.value.to_json()["then"].as_array().into_iter().flatten() {
+                change(set["key"].as_str().unwrap_or_default(), &|_| {
+                    Encoding::String.decode(&set["value"])
+                });
+            }
+        }
+        _ => change(&write.key, &|_| write.value.clone()),
+    }
+}
+
+fn show(value: &Value) -> String {
+    match value.as_str() {
+        Some(text) if text.len() > 24 => format!(
+            "{:?}… ({} bytes)",
+            String::from_iter(text.chars().take(8)),
+            text.len()
+        ),
+        _ if *value == Value::Nil => "missing".to_owned(),
+        _ => value.to_json().to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What a store returns if it has only the writes at these places.
+    fn observe(load: &KeyValue, past: Past<'_>, kept: impl IntoIterator<Item = usize>) -> Observed {
+        let reads = load.reads(past).expect("infallible");
+        let mut state = reads.into_iter().map(|read| (read, Value::Nil)).collect();
+        kept.into_iter()
+            .for_each(|place| apply(&mut state, &past.writes[place]));
+        state
+    }
+
+    fn symptom(load: &KeyValue, past: Past<'_>, state: &Observed, promise: Durability) -> Option<Symptom> {
+        let violation = load.check(past, state, promise).expect("infallible");
+        violation.map(|violation| violation.symptom)
+    }
+
+    #[test]
+    fn concurrent_writes_may_survive_in_any_subset_that_has_the_acknowledged_ones() {
+        let load = KeyValue::new(&System::find("kvnode").expect("shipped"), 1);
+        let writes = Vec::from_iter((0..6).filter_map(|number| load.independent_write(number)));
+        let past = Past {
+            writes: &writes,
+            acknowledged: 4,
+            batches: &[0..3, 3..6],
+            ..Past::default()
+        };
+        for kept in 0..64 {
+            let state = observe(&load, past, (0..6).filter(|place| (kept >> place) & 1 == 1));
+            let passes = |promise| symptom(&load, past, &state, promise).is_none();
+            assert_eq!(
+                passes(Durability::Acknowledged),
+                kept & 0b1111 == 0b1111,
+                "{kept:b}"
+            );
+            assert_eq!(
+                passes(Durability::Prefix),
+                kept < 0b1000 || kept & 0b111 == 0b111,
+                "{kept:b}"
+            );
+        }
+    }
+
+    #[test]
+    fn sample_of_a_grown_store_shows_the_loss_of_its_first_or_last_key() {
+        let load = KeyValue::new(&System::find("kvnode").expect("shipped"), 1);
+        let writes = Vec::from_iter((0..100).filter_map(|number| load.growth(number)));
+        let past = Past {
+            writes: &writes,
+            acknowledged: 100,
+            ..Past::default()
+        };
+        for (kept, expected) in [
+            (0..100, None),
+            (0..99, Some(Symptom::LostWrite)),
+            (1..100, Some(Symptom::WrongData)),
+        ] {
+            let state = observe(&load, past, kept);
+            assert!(state.len() <= KEYS.len() + 2 * SAMPLE);
+            assert_eq!(symptom(&load, past, &state, Durability::Acknowledged), expected);
+        }
+    }
+
+    #[test]
+    fn a_recovered_state_must_be_a_prefix_that_the_promise_permits() {
+        let load = KeyValue::new(&System::find("kvnode").expect("shipped"), 1);
+        let write = |step| {
+            if let Step::Write(write) = step {
+                Some(write)
+            } else {
+                None
+            }
+        };
+        let writes: Vec<Invocation> = load.steps().into_iter().filter_map(write).take(5).collect();
+        assert_eq!(
+            Vec::from_iter(writes.iter().map(|write| write.f)),
+            ["set", "set", "set", "append", "txn"]
+        );
+        let past = Past {
+            writes: &writes,
+            acknowledged: 4,
+            ..Past::default()
+        };
+        let after = |count: usize| observe(&load, past, 0..count);
+        let symptom = |state: &Observed, promise| symptom(&load, past, state, promise);
+        let mut half_a_transaction = after(4);
+        half_a_transaction[0] = after(5)[0].clone();
+        for (state, acknowledged, prefix) in [
+            (after(5), None, None),
+            (after(4), None, None),
+            (after(3), Some(Symptom::LostWrite), None),
+            (
+                half_a_transaction,
+                Some(Symptom::WrongData),
+                Some(Symptom::WrongData),
+            ),
+        ] {
+            assert_eq!(symptom(&state, Durability::Acknowledged), acknowledged);
+            assert_eq!(symptom(&state, Durability::Prefix), prefix);
+            assert_eq!(symptom(&state, Durability::Opens), None);
+        }
+        assert!(
+            load.check_again(&after(2), &after(2), Durability::Acknowledged)
+                .is_some()
+        );
+    }
+}

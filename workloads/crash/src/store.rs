@@ -1,0 +1,438 @@
+//! Talks to a store that has just started: waits for it, reads it and writes to it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use checker::history::Value;
+use nemesis::backend::lab::LabHandle;
+use nemesis::disk::Trace;
+use ordeal_cluster::embedded_host::{NOT_RUNNING, RESET};
+use ordeal_cluster::{Boot, Client, Exerciser, Restartable, act};
+use ordeal_model::{Clients, DUMP, Dump, Durability, Invocation, Outcome, System};
+use tokio::runtime::Runtime;
+use tokio::sync::Notify;
+
+use super::recording::{CrashState, LIMIT};
+use super::subject::with_quote;
+use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
+
+/// The shortest and the longest pause between two attempts.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+
+/// The number of clients that write concurrently.
+pub(super) const CLIENTS: usize = 4;
+/// The longest that a client waits for its cue. The store may never sync.
+const CUE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The outcome of a request of `[exercise]` that the store refuses.
+pub(super) const REFUSED: Outcome = Outcome::Ok {
+    value: None,
+    rev: None,
+};
+
+/// Why a store could not be used.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Unusable {
+    pub(super) why: String,
+    /// Whether it was still running when the time was up.
+    pub(super) timed_out: bool,
+}
+
+/// What a store recovered from one state of its disks.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Recovery {
+    /// The results of the reads after the first start.
+    pub(super) first: Result<Observed, Unusable>,
+    /// The results of the reads after further writes, a kill and another start.
+    pub(super) again: Result<Observed, Unusable>,
+}
+
+impl Recovery {
+    pub(super) fn timed_out(&self) -> bool {
+        self.again.as_ref().is_err_and(|unusable| unusable.timed_out)
+    }
+
+    pub(super) fn check(
+        &self,
+        workload: &dyn Workload,
+        past: Past<'_>,
+        promise: Durability,
+    ) -> Result<Option<Violation>> {
+        let unusable = |what: &str, unusable: &Unusable| Violation {
+            check: None,
+            request: None,
+            symptom: Symptom::DoesNotOpen,
+            is_delayed: self.first.is_ok(),
+            text: format!("the store {what}: {}", unusable.why),
+        };
+        let first = match &self.first {
+            Ok(first) => first,
+            Err(why) => return Ok(Some(unusable("does not open", why))),
+        };
+        let violation = workload.check(past, first, promise)?;
+        Ok(violation.or_else(|| match &self.again {
+            Err(why) => Some(unusable(
+                "opens, but not for further writes, a kill and another start",
+                why,
+            )),
+            Ok(again) => workload
+                .check_again(first, again, promise)
+                .map(|violation| Violation {
+                    text: format!(
+                        "the store recovers, but after further writes and a kill, {}",
+                        violation.text
+                    ),
+                    is_delayed: true,
+                    ..violation
+                }),
+        }))
+    }
+}
+
+/// One thread's copy of the system under test.
+pub(super) struct Store<'a> {
+    pub(super) cluster: Restartable,
+    pub(super) handle: &'a LabHandle,
+    pub(super) system: &'a System,
+    pub(super) workload: &'a dyn Workload,
+    pub(super) runtime: Runtime,
+    /// Set for the workload `exercise`, with its seed.
+    pub(super) exerciser: Option<(Exerciser, u64)>,
+    /// The operator actions that the load includes.
+    pub(super) actions: &'a [String],
+    /// The member that gets the next request.
+    place: usize,
+    /// Whether the fork server is still running after it has killed the store's program.
+    is_parked: bool,
+}
+
+/// A request.
+#[derive(Clone, Copy)]
+enum Request<'a> {
+    /// A readiness probe of the member at this index.
+    Ready(usize),
+    Setup,
+    /// An operation that may be repeated whatever its outcome.
+    Idempotent(&'a Invocation),
+}
+
+impl<'a> Store<'a> {
+    pub(super) fn new(
+        cluster: Restartable,
+        handle: &'a LabHandle,
+        system: &'a System,
+        workload: &'a dyn Workload,
+    ) -> Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        Ok(Self {
+            cluster,
+            handle,
+            system,
+            workload,
+            exerciser: None,
+            actions: &[],
+            runtime,
+            place: 0,
+            is_parked: false,
+        })
+    }
+
+    /// The steps of the load. The operator actions come before its first restart.
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let mut steps = self.workload.steps();
+        let restart = steps
+            .iter()
+            .position(|it| matches!(it, Step::Reopen | Step::Kill));
+        let place = restart.unwrap_or(steps.len());
+        steps.splice(place..place, self.actions.iter().cloned().map(Step::Action));
+        steps
+    }
+
+    /// Performs an operator action at the first node.
+    pub(super) fn act(&self, name: &str) -> Result<(), String> {
+        let (kind, cluster) = (&self.system.deployment.faults[name].kind, &self.cluster);
+        let folder = cluster.specs[0].dir.parent().ok_or("the node has no folder")?;
+        (self.runtime).block_on(act(
+            self.system,
+            kind,
+            (&cluster.client, &cluster.members[0]),
+            folder,
+        ))
+    }
+
+    /// Starts the store on `state` and reads it; then writes, kills it, starts it and reads it again. Each start may take
+    /// `limit`.
+    pub(super) fn recover(
+        &mut self,
+        state: &CrashState<'_>,
+        reads: &[Read],
+        limit: Duration,
+        start: Boot,
+    ) -> Result<Recovery> {
+        if self.is_parked && start == Boot::Forked {
+            self.cluster.replace_data(&state.data)?;
+        } else {
+            self.cluster
+                .start_on(self.handle, state.dirs, &state.data, start, None)?;
+        }
+        let first = self.open(reads, limit);
+        let deadline = Instant::now() + limit;
+        let writes = self.workload.further_writes();
+        let written = first.clone().and_then(|_| {
+            writes
+                .iter()
+                .try_for_each(|write| self.send(Request::Idempotent(write), deadline).map(drop))
+        });
+        self.kill(start, written.as_ref().err(), limit)?;
+        let again = match written {
+            Ok(()) => self.cluster.start().map(|()| self.open(reads, limit))?,
+            Err(unusable) => Err(unusable),
+        };
+        self.kill(start, again.as_ref().err(), limit)?;
+        Ok(Recovery { first, again })
+    }
+
+    /// Starts the store on `state` and returns its calls until it has been read. `None` if it does not open.
+    pub(super) fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {
+        let reads = self.workload.reads(state.past)?;
+        let (has_opened, traces) = self.recording(state, Boot::Restart, |store| {
+            store.open(&reads, state.generous_limit()).is_ok()
+        })?;
+        Ok((has_opened && traces.iter().all(Trace::is_complete)).then_some(traces))
+    }
+
+    /// Starts the store on `state`, and kills it after `work`. Also returns its calls.
+    pub(super) fn recording<T>(
+        &mut self,
+        state: &CrashState<'_>,
+        start: Boot,
+        work: impl FnOnce(&mut Self) -> T,
+    ) -> Result<(T, Vec<Trace>)> {
+        self.is_parked = false;
+        self.cluster.discard_lab()?;
+        self.cluster
+            .start_on(self.handle, state.dirs, &state.data, start, Some(LIMIT))?;
+        let result = work(self);
+        self.cluster.kill()?;
+        let traces = self.cluster.take_traces();
+        self.cluster.discard_lab()?;
+        Ok((result, traces))
+    }
+
+    /// Kills the store, but keeps a fork server that still responds.
+    fn kill(&mut self, start: Boot, failure: Option<&Unusable>, limit: Duration) -> Result<()> {
+        let reset = Invocation::new(RESET, "", Value::Nil);
+        self.is_parked = start == Boot::Forked
+            && failure.is_none_or(|unusable| !unusable.timed_out)
+            && self
+                .attempt(Request::Idempotent(&reset), Instant::now() + limit)
+                .is_some_and(|result| result.is_ok());
+        if self.is_parked {
+            Ok(())
+        } else {
+            self.cluster.kill()
+        }
+    }
+
+    /// See [`Restartable::start_in_turn`].
+    pub(super) fn start_in_turn(&self) -> Result<()> {
+        self.runtime.block_on(self.cluster.start_in_turn(self.system))
+    }
+
+    /// Waits until every node is ready and `[setup]` has succeeded.
+    pub(super) fn set_up(&mut self, limit: Duration) -> Result<(), Unusable> {
+        let deadline = Instant::now() + limit;
+        self.await_ready(deadline)?;
+        self.send(Request::Setup, deadline).map(drop)
+    }
+
+    /// Waits until the store serves, and reads it.
+    pub(super) fn open(&mut self, reads: &[Read], limit: Duration) -> Result<Observed, Unusable> {
+        let deadline = Instant::now() + limit;
+        self.await_ready(deadline)?;
+        if self.cluster.members.len() > 1 && self.workload.own_reads().is_none() {
+            // A replica may lag, so the reads go to a node that has accepted a write.
+            self.send(
+                Request::Idempotent(&Invocation::new("set", "probe", Value::Int(1))),
+                deadline,
+            )?;
+        }
+        let observe = |read: &Read| {
+            let operation = Invocation::new(read.0, &read.1, read.2.clone());
+            Ok((
+                read.clone(),
+                self.send(Request::Idempotent(&operation), deadline)?,
+            ))
+        };
+        reads.iter().map(observe).collect()
+    }
+
+    fn await_ready(&mut self, deadline: Instant) -> Result<(), Unusable> {
+        self.place = 0;
+        (0..self.cluster.members.len())
+            .try_for_each(|place| self.send(Request::Ready(place), deadline).map(drop))
+    }
+
+    /// Sends a write once to each node, until one does not refuse it.
+    pub(super) fn write(&mut self, write: &Invocation) -> Outcome {
+        let mut attempts = self.cluster.members.len();
+        loop {
+            let outcome = self.runtime.block_on(self.invoke(write));
+            attempts -= 1;
+            if !matches!(outcome, Outcome::Fail { .. }) {
+                return outcome;
+            }
+            self.next_node();
+            if attempts == 0 {
+                return outcome;
+            }
+        }
+    }
+
+    /// [`CLIENTS`] further clients, each with its own connection. `None` if the store does not serve them all at once.
+    pub(super) fn connect_clients(&self) -> Result<Option<Vec<Client>>> {
+        let clients = (1..=CLIENTS).map(|number| self.cluster.client.of_worker(number).afresh());
+        let clients = clients.collect::<Result<Vec<_>, _>>()?;
+        let reads = vec![Invocation::new("get", "probe", Value::Nil); CLIENTS];
+        let responses = self.send_together(&clients, &reads, CLIENTS, &Notify::new());
+        Ok(responses
+            .iter()
+            .all(|(outcome, _)| matches!(outcome, Outcome::Ok { .. }))
+            .then_some(clients))
+    }
+
+    /// Sends one operation from each client: the first `leaders` at once, and the others on `cue`. Returns each outcome
+    /// with the time of its arrival.
+    pub(super) fn send_together(
+        &self,
+        clients: &[Client],
+        operations: &[Invocation],
+        leaders: usize,
+        cue: &Notify,
+    ) -> [(Outcome, Instant); CLIENTS] {
+        let address = self.cluster.members[self.place].client;
+        let send = |number: usize| {
+            let cue = cue.notified();
+            async move {
+                if number >= leaders {
+                    let _ = tokio::time::timeout(CUE_TIMEOUT, cue).await;
+                }
+                (
+                    clients[number]
+                        .invoke(self.system, address, &operations[number])
+                        .await,
+                    Instant::now(),
+                )
+            }
+        };
+        self.runtime
+            .block_on(async { tokio::join!(send(0), send(1), send(2), send(3)).into() })
+    }
+
+    async fn invoke(&self, operation: &Invocation) -> Outcome {
+        let (client, member) = (&self.cluster.client, &self.cluster.members[self.place]);
+        match (&self.exerciser, operation.value.as_str()) {
+            (Some((exerciser, _)), _) if operation.f == DUMP => {
+                match exerciser.dump(client, member, super::exercise::ROUND).await {
+                    Ok((mut dump, _)) => {
+                        dump.position.take();
+                        Outcome::told(Value::from(dump.since(&Dump::default())))
+                    }
+                    Err(error) => Outcome::fail(error),
+                }
+            }
+            (Some((exerciser, _)), Some(text)) => {
+                match exerciser.send(client, member.client, &operation.key, text).await {
+                    // A refused request may have changed the state too.
+                    Outcome::Fail { .. } => REFUSED,
+                    outcome => outcome,
+                }
+            }
+            _ => client.invoke(self.system, member.client, operation).await,
+        }
+    }
+
+    fn next_node(&mut self) {
+        if self.system.clients == Clients::All {
+            self.place = (self.place + 1) % self.cluster.members.len();
+        }
+    }
+
+    /// Repeats a request until it succeeds, a node exits or the time is up.
+    fn send(&mut self, request: Request<'_>, deadline: Instant) -> Result<Value, Unusable> {
+        let (started, mut last, mut is_set_up) = (Instant::now(), "no response".to_owned(), false);
+        loop {
+            let error = match self.attempt(request, deadline) {
+                Some(Ok(value)) => return Ok(value),
+                Some(Err(error)) => Some(error),
+                None => None,
+            };
+            if let Some((how, log)) = self.cluster.exit() {
+                return Err(Unusable {
+                    why: with_quote(how, log),
+                    timed_out: false,
+                });
+            }
+            let Some(error) = error.filter(|_| Instant::now() < deadline) else {
+                return Err(Unusable {
+                    why: format!("it did not serve in time: {last}"),
+                    timed_out: true,
+                });
+            };
+            // The crash may have come before the effects of `[setup]` were durable, so run it again.
+            let needs_setup =
+                matches!(request, Request::Idempotent(_)) && self.system.setup.is_some() && !is_set_up;
+            if needs_setup {
+                is_set_up = self
+                    .attempt(Request::Setup, deadline)
+                    .is_some_and(|result| result.is_ok());
+            }
+            // An embedded store is ready as soon as it runs, so waiting does not make its errors go away.
+            if self.system.is_embedded() && !error.contains(NOT_RUNNING) && !(needs_setup && is_set_up) {
+                return Err(Unusable {
+                    why: error,
+                    timed_out: false,
+                });
+            }
+            last = error;
+            if !matches!(request, Request::Ready(_)) {
+                self.next_node();
+            }
+            std::thread::sleep((started.elapsed() / 8).clamp(PAUSES.0, PAUSES.1));
+        }
+    }
+
+    /// The result of one attempt; `None` if the time is up first.
+    fn attempt(&self, request: Request<'_>, deadline: Instant) -> Option<Result<Value, String>> {
+        let (client, system, members) = (&self.cluster.client, self.system, &self.cluster.members);
+        let address = members[self.place].client;
+        let exchange = async {
+            match (request, &system.setup) {
+                (Request::Ready(place), _) => {
+                    let ready = client.is_ready(system, members[place].client).await;
+                    ready.map_err(|error| error.unwrap_or("nothing is listening".to_owned()))?;
+                }
+                (Request::Setup, Some(setup)) => {
+                    client
+                        .set_up(system, setup, address, self.cluster.nodes())
+                        .await?;
+                }
+                (Request::Setup, None) => {}
+                (Request::Idempotent(operation), _) => match self.invoke(operation).await {
+                    Outcome::Ok { value, .. } => return Ok(value.unwrap_or_default()),
+                    Outcome::Fail { error } | Outcome::Info { error } => {
+                        return Err(format!("`{}` failed: {error}", operation.f));
+                    }
+                    Outcome::Mismatch { .. } => {
+                        return Err(format!("`{}` failed: mismatch", operation.f));
+                    }
+                },
+            }
+            Ok(Value::Nil)
+        };
+        self.runtime
+            .block_on(async { tokio::time::timeout_at(deadline.into(), exchange).await.ok() })
+    }
+}

@@ -1,0 +1,84 @@
+//! The result of a recovery audit, as the history records it.
+
+use std::collections::BTreeMap;
+
+use ordeal_model::reply_status;
+use serde::{Deserialize, Serialize};
+
+/// An audit that has ended. Its requests are the operations of the preceding `lasted_ms`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Audit {
+    /// Whether it followed the load.
+    pub is_last: bool,
+    pub lasted_ms: u64,
+    pub limit_ms: u64,
+    /// How many distinct requests had to succeed.
+    pub requests: usize,
+    /// How many nodes had to serve or redirect each function.
+    pub widths: BTreeMap<String, usize>,
+    /// Empty if the store passed.
+    pub failures: Vec<FailingRequest>,
+}
+
+/// A request that still failed when its audit ended.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FailingRequest {
+    pub function: String,
+    pub writes: bool,
+    pub key: Option<String>,
+    /// The node that gave `error`.
+    pub node: String,
+    /// All nodes at which it failed.
+    pub nodes: Vec<String>,
+    /// Whether another node served it.
+    pub is_served: bool,
+    pub reply: Reply,
+    pub error: String,
+}
+
+/// What the outcome of a request shows about its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reply {
+    Served,
+    Redirected,
+    /// A mismatch, an abort or the like, which competition can explain.
+    Mismatch,
+    /// A read returned no data.
+    Empty,
+    /// An available node refused a function of a user's own workload, perhaps rightly.
+    Refused,
+    /// An error, after which the request certainly had no effect.
+    Failed,
+    /// An error response that leaves the outcome open.
+    Indeterminate,
+    /// A timeout or a broken connection.
+    Unanswered,
+}
+
+impl Reply {
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::Indeterminate | Self::Unanswered)
+    }
+}
+
+/// An error's status and words, without those that contain a digit, such as keys, nodes and ids.
+pub fn error_kind(error: &str) -> String {
+    let words = error.split(|it: char| !it.is_alphanumeric() && it != '-');
+    let words = words.filter(|word| !word.is_empty() && !word.contains(|it: char| it.is_ascii_digit()));
+    let status = reply_status(error).map_or(0, |(status, _)| status);
+    format!("{status} {}", Vec::from_iter(words).join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_kind_ignores_names_and_ids_but_not_the_status() {
+        let kind = error_kind("503 n1 does not own k7 (request 1f3a-bead)");
+        assert_eq!(kind, error_kind("503 n2 does not own k12 (request c0de-77)"));
+        assert_ne!(kind, error_kind("500 n1 does not own k7 (request 1f3a-bead)"));
+        assert_ne!(kind, error_kind("503 n1 has lost k7"));
+    }
+}

@@ -1,0 +1,116 @@
+//! What the stored controls of a run mean for its verdict, and which control it still lacks.
+
+use std::path::PathBuf;
+
+use ordeal_model::{Assessment, Blamed, Contrast, Contrasts, Control, DoubtKind, Grade, Situations, Trigger};
+use serde::{Deserialize, Serialize};
+
+use super::{Checked, Judgement};
+
+/// The field of a history's header that is set if the nodes knew the same member by different addresses, because each
+/// sender had its own proxy for that member.
+pub const DIFFERENT_ADDRESSES: &str = "different-addresses";
+
+/// A control that would decide a run.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub enum Request {
+    Contrast { folder: PathBuf, blamed: Blamed },
+    KnownBug(KnownBugRequest),
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub struct KnownBugRequest {
+    pub folder: PathBuf,
+    pub trigger: Trigger,
+    /// Whether the run was conclusive, so that its `plan.json` has all the faults.
+    pub is_complete: bool,
+    pub reached: Situations,
+}
+
+impl Checked<'_> {
+    /// The outcome of the control that leaves out what is `blamed`. Asks for that control if the run has none.
+    pub(super) fn contrast(&self, blamed: Blamed, judgement: &mut Judgement<'_>) -> Option<Contrast> {
+        let contrast = Contrasts::read(self.run.dir).of(blamed).take();
+        let folder = self.run.dir.to_owned();
+        judgement
+            .lacks
+            .extend(contrast.is_none().then_some(Request::Contrast { folder, blamed }));
+        contrast
+    }
+
+    /// If Ordeal gave each node other addresses for its peers, a new finding needs a control that also fails without
+    /// that change.
+    pub(super) fn control_addresses(&self, judgement: &mut Judgement<'_>) {
+        let has = |field| self.run.history.header().other.contains_key(field);
+        if has(DIFFERENT_ADDRESSES) && has(super::HAS_CONTROLS) && judgement.assessment.grade() == Grade::Fail
+        {
+            let contrast = self.contrast(Blamed::Addresses, judgement);
+            apply_address_control(&mut judgement.assessment, contrast.as_ref());
+        }
+    }
+
+    /// If all findings are known and one of them has a trigger, a control without it decides whether the run passes.
+    pub(super) fn control_known_bug(&self, judgement: &mut Judgement<'_>) {
+        let (assessment, known) = (&mut judgement.assessment, &self.metadata.known_bugs);
+        let findings = &assessment.findings;
+        let triggered =
+            (findings.iter().enumerate()).find_map(|(place, it)| Some((place, Trigger::of(it, known)?)));
+        let Some((place, trigger)) = triggered.filter(|_| findings.iter().all(|it| it.known.is_some()))
+        else {
+            return;
+        };
+        match Control::read(self.run.dir) {
+            Some(Control::Passed {
+                evidence,
+                not_checked,
+            }) => {
+                assessment.resolve_by_control();
+                let finding = &mut assessment.findings[place];
+                finding.evidence.extend(evidence);
+                finding.not_checked = not_checked;
+            }
+            Some(Control::Failed { finding, .. }) => assessment.findings.push(*finding),
+            Some(Control::Inconclusive { reason }) => {
+                assessment.add_doubts([DoubtKind::ControlMissing.because(reason)]);
+            }
+            Some(Control::Skipped) => {}
+            None => {
+                judgement.lacks.push(Request::KnownBug(KnownBugRequest {
+                    folder: self.run.dir.to_owned(),
+                    trigger,
+                    is_complete: assessment.doubts().is_empty(),
+                    reached: self.coverage.situations.clone(),
+                }));
+                assessment.add_doubts([DoubtKind::ControlMissing.because(
+                    "the known bug may hide another, and no control run without its trigger has finished. Repeat the \
+                     run with `workloads run`",
+                )]);
+            }
+        }
+    }
+}
+
+/// Keeps the new findings of a run whose nodes had different addresses for each other only if its `control`, which
+/// had the same addresses everywhere, has found a bug too.
+fn apply_address_control(assessment: &mut Assessment, control: Option<&Contrast>) {
+    let why = match control {
+        Some(Contrast::Skipped) => return,
+        Some(Contrast::Finished { failures, .. }) if !failures.is_empty() => return,
+        Some(Contrast::Finished { folder, .. }) => {
+            format!(
+                "a control run without that change, and so without link faults, found nothing ({})",
+                folder.display()
+            )
+        }
+        Some(Contrast::Inconclusive { reason }) => {
+            format!("the control run without that change could not tell: {reason}")
+        }
+        None => "no control run without that change has finished".to_owned(),
+    };
+    assessment.findings.retain(|it| it.known.is_some());
+    assessment.add_doubts([DoubtKind::AddressesChanged.because(format!(
+            "to inject link faults, Ordeal gave each node other addresses for its peers, which breaks a correct store \
+             that hashes them; {why}. Write {{advertise}} in `member` and wherever a node names itself, or use the \
+             full lab"
+        ))]);
+}

@@ -1,0 +1,31 @@
+//! The anomalies that a run finds without the checker.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IncidentKind {
+    Assertion,
+    Crash,
+    DataLost,
+    Divergence,
+    NoRecovery,
+    RevisionDecreased,
+    RevisionReused,
+    StateDiffers,
+    TwoLeaders,
+}
+
+impl IncidentKind {
+    /// Its name in `results.json` and in signatures.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Assertion => "assertion",
+            Self::Crash => "crash",
+            Self::DataLost => "data-lost",
+            Self::Divergence => "divergence",
+            Self::NoRecovery => "no-recovery",
+            Self::RevisionDecreased => "revision-decreased",
+            Self::RevisionReused => "revision-reused",
+            Self::StateDiffers => "state-differs",
+            Self::TwoLeaders => "two-leaders",
+        }
+    }
+}

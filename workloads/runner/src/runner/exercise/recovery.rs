@@ -1,0 +1,194 @@
+//! Checks that the requests that the store accepted before a fault are accepted again after it.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use checker::history::Outcome;
+use ordeal_model::{Failing, Mark, Owner, Request, Response, Scope, Stuck, Suspect, WITNESSES};
+
+use super::round::Exerciser;
+use super::testbed::Testbed;
+use crate::config::rebuilds;
+
+/// The minimum and maximum delay between probes. The first `WITNESSES` attempts are not delayed, because they try the
+/// request's different witnesses in turn.
+const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(5));
+
+impl<T: Testbed> Exerciser<T> {
+    /// Sends probes until each unconfirmed request of `scope` has been accepted again. Reports the requests that are
+    /// still refused at the recovery limit.
+    pub(super) async fn confirm_requests(&mut self, scope: Scope) -> Result<()> {
+        let started = self.testbed.now();
+        for attempt in 0.. {
+            if !self.witnesses.has_unconfirmed(scope) {
+                return Ok(());
+            }
+            let elapsed = self.testbed.now() - started;
+            if attempt >= WITNESSES {
+                self.testbed.sleep((elapsed / 2).clamp(RETRY.0, RETRY.1)).await;
+                self.find_writer().await?;
+            }
+            self.probe(self.writer, scope, attempt).await?;
+            if attempt >= WITNESSES && elapsed >= self.options.recovery_limit {
+                break;
+            }
+        }
+        self.report_refusals(scope).await
+    }
+
+    /// Repeats the requests of this round that got a new error, and reports those that are stuck. `after` of the
+    /// round's faults have been injected.
+    pub(super) async fn repeat_suspects(&mut self, after: usize) -> Result<()> {
+        for mut suspect in self.suspects.take(self.keys.0) {
+            suspect.request.after = after;
+            if self.witnesses.works(&suspect.request.name) && !self.recovers(&suspect).await? {
+                self.suspects.explain(suspect);
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats a request on its own keys until its error ceases, and returns whether it did.
+    ///
+    /// The error may be the right response, so the request is stuck only if the store contradicts itself: it accepts the
+    /// same sequence on new keys, or gives that error to a sequence that it has accepted.
+    async fn recovers(&mut self, suspect: &Suspect) -> Result<bool> {
+        let (started, request) = (self.testbed.now(), std::slice::from_ref(&suspect.request));
+        let mut sequence = self.ledger.rounds[self.keys.0].sequences[suspect.owner.sequence].clone();
+        sequence.retain(|it| it.is_accepted);
+        let has_old_keys = sequence.iter().any(|it| it.after < suspect.request.after);
+        sequence.extend_from_slice(request);
+        loop {
+            let elapsed = self.testbed.now() - started;
+            let repeated = self.repeat(Some(suspect.owner), request).await?;
+            let Some(refusal) = repeated.filter(|it| suspect.recurs_in(it)) else {
+                return Ok(true);
+            };
+            let is_contradicted = has_old_keys
+                && self
+                    .repeat(None, &sequence)
+                    .await?
+                    .is_some_and(|it| it.outcome == Outcome::Ok)
+                || self
+                    .repeat(None, &suspect.largest)
+                    .await?
+                    .is_some_and(|it| suspect.recurs_in(&it));
+            if !is_contradicted {
+                return Ok(false);
+            }
+            if elapsed >= self.options.recovery_limit {
+                let (node, findings) = (self.options.nodes[self.writer].clone(), self.ledger.stuck.len());
+                let doubt = self.stuck(node, Failing::Request(refusal.request.name), &refusal.error);
+                self.doubts
+                    .extend((self.ledger.stuck.len() == findings).then_some(doubt));
+                return Ok(false);
+            }
+            self.testbed.sleep((elapsed / 2).clamp(RETRY.0, RETRY.1)).await;
+            self.find_writer().await?;
+        }
+    }
+
+    /// Sends those of `requests` that have keys, on the keys of `owner` or else on new ones. Returns the response to
+    /// the last, if it was sent.
+    async fn repeat(&mut self, owner: Option<Owner>, requests: &[Request]) -> Result<Option<Response>> {
+        let unused = Owner {
+            round: self.keys.0,
+            sequence: self.keys.1 + self.probes,
+        };
+        self.probes += usize::from(owner.is_none());
+        let requests = Vec::from_iter(requests.iter().filter(|it| it.has_key()).cloned());
+        let count = requests.len();
+        let responses = self
+            .testbed
+            .send(self.writer, vec![(owner.unwrap_or(unused), requests)])
+            .await?;
+        for response in &responses {
+            self.ledger
+                .request(response.owner, response.request.clone(), response.outcome);
+        }
+        Ok(responses.into_iter().nth(count - 1))
+    }
+
+    async fn probe(&mut self, node: usize, scope: Scope, attempt: usize) -> Result<()> {
+        let (probes, first) = (self.witnesses.probes(scope, attempt), self.keys.1 + self.probes);
+        self.probes += probes.len();
+        self.send(node, (first..).zip(probes).collect()).await
+    }
+
+    /// Reports the requests that the writer (the node that receives the requests) still refuses at the recovery limit.
+    async fn report_refusals(&mut self, scope: Scope) -> Result<()> {
+        let (mut refusals, writer) = (self.witnesses.refusals(scope), self.writer);
+        let node = self.options.nodes[writer].clone();
+        for other in (0..self.options.nodes.len()).filter(|it| *it != writer) {
+            self.probe(other, scope, 0).await?;
+            let left = self.witnesses.refusals(scope);
+            // If another node accepts the request, the writer may be stuck or may just have lost its leadership. The
+            // two cannot be told apart, so end the load without a finding.
+            if let Some(moved) = refusals
+                .iter()
+                .find(|it| left.iter().all(|own| own.name != it.name))
+            {
+                bail!(
+                    "{node} now refuses every `{}` ({:.300}), but {} accepts it. If only the leader \
+                     accepts requests, add [leader] to the system file",
+                    moved.name,
+                    moved.error,
+                    self.options.nodes[other]
+                );
+            }
+        }
+        let is_total = refusals.len() > 1 && refusals.len() == self.witnesses.count(scope);
+        self.witnesses.give_up(scope);
+        // If some refusals are new, meaning that they began after a fault and with an error not seen before, report
+        // only those. The other requests may fail merely because they depend on the newly refused ones.
+        if refusals.iter().any(|it| it.is_new) {
+            refusals.retain(|it| it.is_new);
+        }
+        for refusal in refusals {
+            let findings = self.ledger.stuck.len();
+            let doubt = match refusal.is_new {
+                true if is_total && scope == Scope::Keys => {
+                    bail!(self.stuck(node, Failing::Requests, &refusal.error))
+                }
+                true => self.stuck(node.clone(), Failing::Request(refusal.name), &refusal.error),
+                false => format!(
+                    "{node} now refuses every `{}`, even in sequences that it had accepted: {:.300}. If that is \
+                     correct, add `clear` to [exercise], or list the request in `except`",
+                    refusal.name, refusal.error
+                ),
+            };
+            if self.ledger.stuck.len() == findings {
+                self.doubts.push(doubt);
+            }
+        }
+        Ok(())
+    }
+
+    /// Records a finding that `failing` has kept failing on `node` since the last fault, unless the system is not
+    /// required to recover from the faults so far. In both cases, returns a message that the caller can use as the
+    /// reason why the run is inconclusive.
+    pub(super) fn stuck(&mut self, node: String, failing: Failing, error: &str) -> String {
+        let fault = self.injected.last().expect("it follows a fault");
+        let stuck = Stuck {
+            fault: fault.label(),
+            error: format!("{error:.1000}"),
+            lasted_ms: self.options.recovery_limit.as_millis() as u64,
+            node,
+            failing,
+        };
+        let excuse = if rebuilds(fault) && stuck.node != self.options.nodes[self.writer] {
+            "a replica without its data may wait for repair"
+        } else if self
+            .injected
+            .iter()
+            .any(|it| self.options.unpromised.contains(it))
+        {
+            "`no_recovery` of [scope] covers one of the faults"
+        } else {
+            let doubt = format!("the load ended early, because {} has not recovered", stuck.node);
+            self.mark(&Mark::Stuck(stuck));
+            return doubt;
+        };
+        format!("{stuck}; that is no finding, because {excuse}")
+    }
+}

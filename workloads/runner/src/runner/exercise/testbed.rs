@@ -1,0 +1,54 @@
+//! The interface through which the `exercise` workload uses a cluster. `live.rs` implements it for a real cluster, and
+//! `simulated.rs` for tests.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use checker::history::Nanos;
+use nemesis::FaultSpec;
+use ordeal_model::{Dump, Mark, Owner, Request, Response};
+
+/// The result of injecting a fault and undoing it.
+pub(super) enum Injection {
+    /// The fault could not be injected.
+    Refused,
+    /// Every node is ready again.
+    Recovered,
+    /// A node is still running, but did not become ready within the time limit.
+    NotReady { node: String, error: String },
+}
+
+/// A cluster and its history. Nodes are identified by index. A `keys` argument selects the keys of one round. It is a
+/// pair `(round, count)`, which stands for the keys of that round's first `count` sequences. Markers and probes are
+/// numbered as further sequences, so `count` may include them.
+pub(super) trait Testbed {
+    /// The time on the history's clock.
+    fn now(&self) -> Duration;
+
+    async fn sleep(&mut self, time: Duration);
+
+    /// Prints a line of progress.
+    fn say(&self, line: &str);
+
+    /// Records `mark`, a step of the workload such as the start of a round, in the history. Returns its timestamp.
+    fn mark(&mut self, mark: &Mark) -> Nanos;
+
+    /// The node that should get the requests, if the system reports one.
+    async fn leader(&mut self) -> Result<Option<usize>>;
+
+    /// Sends the sequences concurrently. A sequence stops early if one of its requests has an unknown outcome. Returns
+    /// the responses in order of arrival.
+    async fn send(&mut self, node: usize, sequences: Vec<(Owner, Vec<Request>)>) -> Result<Vec<Response>>;
+
+    /// Returns a dump of the node's state, and the dump's size in bytes.
+    async fn dump(&mut self, node: usize, keys: (usize, usize)) -> Result<(Dump, usize), String>;
+
+    /// Injects a fault, undoes it, and waits at most `limit` for all nodes to become ready.
+    async fn inject(&mut self, fault: &FaultSpec, writer: usize, limit: Duration) -> Result<Injection>;
+
+    /// Sends the system file's `clear` requests, which remove the data of a round.
+    async fn clear(&mut self, node: usize, keys: (usize, usize));
+
+    /// Whether any response has said that the request was queued, to be applied later.
+    fn has_queued(&self) -> bool;
+}
