@@ -14,6 +14,7 @@ use crate::backup::periodic::make_backups;
 use crate::backup::store::{Store, StoreError};
 use crate::config::Config;
 use crate::config::backup::Schedule;
+use crate::config::timeout::Timeout;
 use crate::env::fs::off_worker;
 use crate::env::{clock, fs, net};
 use crate::node::Node;
@@ -36,12 +37,12 @@ const MAX_LOG_BYTES: u64 = 48 << 20;
 /// The bytes of log that such a purge keeps.
 const KEPT_LOG_BYTES: u64 = 8 << 20;
 /// How long a stopping leader tries to transfer leadership.
-const HAND_OVER: Duration = Duration::from_secs(2);
+const HAND_OVER: Timeout = Timeout::at_least_ms(2_000).round_trips(16);
 /// How long the leader's disk may make no progress before leadership is transferred. Cloud disks occasionally
 /// stall for a second or two.
 const HANGING: Duration = Duration::from_secs(5);
 /// How long a stopping node waits for requests in flight.
-const FINISH: Duration = Duration::from_secs(2);
+const FINISH: Timeout = Timeout::at_least_ms(2_000).round_trips(4).elections(2);
 /// The file descriptors needed besides client connections: the log, snapshots and peers.
 const SPARE_FILES: u64 = 1536;
 /// How often free disk space is checked.
@@ -126,7 +127,7 @@ pub async fn run<S: Service>(
             info!(signal, "stopping");
             // Transferring leadership first saves the others an election timeout.
             if node.is_leader() {
-                let handed = clock::timeout(HAND_OVER, membership::carry_out(&node, Admin::Transfer { to: None }));
+                let handed = clock::timeout(HAND_OVER.of(&node.config), membership::carry_out(&node, Admin::Transfer { to: None }));
                 match handed.await {
                     Ok(Ok(())) => info!("transferred leadership"),
                     Ok(Err(error)) => info!(%error, "could not transfer leadership"),
@@ -168,7 +169,7 @@ async fn opened(
 async fn end_work(node: &Arc<Node>) {
     node.work.end();
     let heard_by_all = Duration::from_millis(2 * node.config.election_max_ms);
-    if clock::timeout(FINISH, node.work.quiet(heard_by_all))
+    if clock::timeout(FINISH.of(&node.config), node.work.quiet(heard_by_all))
         .await
         .is_err()
     {

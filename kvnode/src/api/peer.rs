@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::{debug, error, info, warn};
 
 use crate::config::cluster::NodeId;
+use crate::config::timeout::Timeout;
 use crate::env::fs::off_worker;
 use crate::env::{clock, fs, net};
 use crate::node::Node;
@@ -26,12 +27,12 @@ use crate::raft::{Snapshot, SnapshotMeta, Vote};
 use crate::rpc::appended::Appended;
 use crate::rpc::frame;
 use crate::rpc::message::{Hello, PROTOCOL, Reply, Request, Welcome};
-use crate::rpc::network::{APPEND, HEARTBEAT};
+use crate::rpc::network::append_timeout;
 use crate::secure::stream::Stream;
 use crate::shard;
 
 /// Timeout for a new connection's handshake.
-const HELLO: Duration = Duration::from_secs(2);
+const HELLO: Timeout = Timeout::at_least_ms(2_000).round_trips(4);
 /// Replies that may wait for the writer of one connection.
 const QUEUE: usize = 4096;
 /// Maximum number of peer connections. Each peer opens only a few.
@@ -116,7 +117,7 @@ async fn connection<S: Service>(
         io::Result::Ok((stream, hello.ok_or(io::ErrorKind::UnexpectedEof)?))
     };
     let (mut stream, hello) = tokio::select! {
-        greeted = clock::timeout(HELLO, greeted) => {
+        greeted = clock::timeout(HELLO.of(&service.node().config), greeted) => {
             greeted.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??
         }
         () = stranger.closed() => {
@@ -327,10 +328,7 @@ impl<S: Service> Session<S> {
                 self.service.node().note_call();
                 // The reply waits until the log is on disk up to the end of the request. The timeout keeps
                 // connections from piling up while the disk is full.
-                let timeout = match request.entries.is_empty() {
-                    true => HEARTBEAT,
-                    false => APPEND,
-                };
+                let timeout = append_timeout(&request).of(&self.service.node().config);
                 // openraft holds a request until it is on disk, even if the caller times out. The task
                 // therefore keeps its permit, so that the leader's retries are rejected instead of
                 // accumulating.

@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use super::store::Store;
 use super::{Manifest, take};
 use crate::config::backup::Schedule;
+use crate::config::timeout::Timeout;
 use crate::env::clock;
 use crate::env::worker::aside;
 use crate::node::Node;
@@ -25,7 +26,7 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 /// Timeout for the read barrier before a backup.
-const BARRIER: Duration = Duration::from_secs(10);
+const BARRIER: Timeout = Timeout::at_least_ms(10_000).round_trips(16).elections(4);
 
 /// Takes a backup whenever one is due and this node is responsible for it. Runs as long as the node does.
 pub(crate) async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule, store: Store) {
@@ -113,8 +114,8 @@ enum Made {
 
 async fn make<S: Service>(service: &Arc<S>, node: &Arc<Node>, store: &Store) -> anyhow::Result<Manifest> {
     let room = node.backups.room().acquire().await?;
-    node.admit(clock::now() + BARRIER).await?;
-    service.barrier(clock::now() + BARRIER).await?;
+    node.admit(BARRIER.deadline(&node.config)).await?;
+    service.barrier(BARRIER.deadline(&node.config)).await?;
     let (meta, state) = node.machine.frozen();
     let (cluster, store) = (node.config.cluster_id.clone(), store.clone());
     let Some(layout) = state.layout() else {

@@ -4,6 +4,7 @@ pub(crate) mod backup;
 pub mod cluster;
 pub mod duration;
 pub(crate) mod settings;
+pub(crate) mod timeout;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub struct Config {
     pub forwarded_ports: String,
     /// Whether the node may listen on non-loopback addresses without TLS and tokens.
     pub insecure: bool,
-    /// Milliseconds between heartbeats.
+    /// Milliseconds between heartbeats. Timeouts also take it as the longest round trip to another node.
     pub heartbeat_ms: u64,
     /// The minimum election timeout, in milliseconds.
     pub election_min_ms: u64,

@@ -13,6 +13,10 @@
 //! This assumes a cluster that started with all of its members. A cluster restored from a backup starts with
 //! one, and nodes started before it could form a second, empty cluster of the same name. With `--join`, a
 //! node never initializes a cluster.
+//!
+//! If all directories of a shard's group were emptied, its nodes look like a new cluster to each other. Only the calls
+//! of the other groups tell them apart (`shard::survey`). So the members listen for such a call before they form a
+//! cluster, and if one of them gets it, all are fenced before they can serve a request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,14 +26,21 @@ use openraft::errors::{InitializeError, RaftError};
 use tracing::{info, warn};
 
 use crate::config::cluster::{NodeId, Peer};
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
+use crate::node::groups::ANY_GROUP;
 use crate::rpc::message::{Reply, Standing};
+use crate::state::table::{Group, Table};
 
 /// The pause between rounds of probes.
 const RETRY: Duration = Duration::from_millis(50);
 /// The timeout for one probe.
-const ANSWER: Duration = Duration::from_millis(500);
+const ANSWER: Timeout = Timeout::at_least_ms(500).round_trips(8);
+
+/// How long the members listen for other groups before they form a cluster. It covers the time between two surveys
+/// and the opening of a connection.
+const LISTEN: Timeout = Timeout::at_least_ms(1_000).round_trips(16);
 
 /// How often to log the members that bootstrap is waiting for.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -69,9 +80,12 @@ pub(crate) async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
     let mut rejections = Rejections::default();
     let (mut logged, mut warned) = (false, false);
     let mut log_at = clock::now() + LOG_INTERVAL;
+    let mut listens_until = None;
     while node.is_pristine() {
         for (id, peer) in members.iter().filter(|(id, _)| *id != node.id()) {
-            if let Ok(Ok(Reply::Probe(standing))) = clock::timeout(ANSWER, caller.probe(id, peer)).await {
+            if let Ok(Ok(Reply::Probe(standing))) =
+                clock::timeout(ANSWER.of(&node.config), caller.probe(id, peer)).await
+            {
                 let against = standing.is_against(node.incarnation);
                 if against && !std::mem::replace(&mut warned, true) {
                     warn!(peer = %id, "a member knows this node with a different data directory; waiting in case its membership is out of date");
@@ -83,13 +97,20 @@ pub(crate) async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
             let (peer, node) = (peer.clone(), node.id().clone());
             return Err(BootstrapError::Wiped { peer, node });
         }
-        if lowest && may_initialize(members.len(), &standings) {
-            if !node.config.join {
+        if !may_initialize(members.len(), &standings) {
+            listens_until = None;
+        } else if !node.config.join {
+            let until = *listens_until.get_or_insert_with(|| LISTEN.deadline(&node.config));
+            let is_listening = clock::now() < until;
+            fence_if_emptied(&node).await;
+            if is_listening {
+                // A leader is to come, so requests wait for it.
+                node.note_call();
+            } else if lowest {
                 return initialize(&node, &members, &standings).await;
             }
-            if !std::mem::replace(&mut logged, true) {
-                info!("no member is in a cluster yet; waiting to be added, because --join is set");
-            }
+        } else if lowest && !std::mem::replace(&mut logged, true) {
+            info!("no member is in a cluster yet; waiting to be added, because --join is set");
         }
         if clock::now() >= log_at && !node.config.join {
             log_at = clock::now() + LOG_INTERVAL;
@@ -104,6 +125,24 @@ pub(crate) async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
         clock::sleep(RETRY).await;
     }
     Ok(())
+}
+
+/// While no member has a log: fences this node if another group has called it, or another member is fenced.
+async fn fence_if_emptied(node: &Node) {
+    let mut others = Group {
+        id: ANY_GROUP,
+        members: node.config.cluster.members().clone(),
+        ..Group::default()
+    };
+    others.members.remove(node.id());
+    let no_table = Table::new(ANY_GROUP, BTreeMap::new()).version();
+    let reports = node
+        .groups
+        .survey(&others, no_table, ANSWER.deadline(&node.config))
+        .await;
+    if node.is_expected() || reports.iter().flatten().any(|report| report.fenced.is_some()) {
+        node.fence_as_emptied().await;
+    }
 }
 
 /// The other members that have never answered.

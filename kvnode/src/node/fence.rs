@@ -28,6 +28,8 @@ pub(super) struct Fence {
     evidence: Mutex<Option<Evidence>>,
     /// Whether the state that the node found at startup has yet to be compared with the other groups.
     is_unverified: AtomicBool,
+    /// Whether another group has called this node as a member of a group while it had no log.
+    is_expected: AtomicBool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,6 +51,7 @@ impl Fence {
             path,
             evidence: Mutex::new(evidence),
             is_unverified: AtomicBool::new(is_sharded),
+            is_expected: AtomicBool::new(false),
         })
     }
 
@@ -107,6 +110,23 @@ impl Node {
     /// Records that this node's state has been compared with every group that can be reached.
     pub(crate) fn note_verified(&self) {
         self.fence.is_unverified.store(false, Ordering::Relaxed);
+    }
+
+    /// Records that a sharded cluster expects a group at the address of this node, which has no log. That alone is
+    /// no reason to fence it: it may be a new member of a group that works.
+    pub(crate) fn note_expected(&self) {
+        self.fence.is_expected.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_expected(&self) -> bool {
+        self.fence.is_expected.load(Ordering::Relaxed)
+    }
+
+    /// Fences this node until its cluster becomes a group again.
+    pub(crate) async fn fence_as_emptied(&self) {
+        let why = "a sharded cluster expects one of its groups at this address, but these nodes have none of its state, \
+                   so their data directories have been emptied or replaced";
+        self.raise_fence(None, why.to_owned()).await;
     }
 
     /// Fences this node for as long as its group id equals `group`. `None` stands for a node that is not sharded.

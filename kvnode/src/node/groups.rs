@@ -17,6 +17,7 @@ use super::read::{Entries, Freshness, Read, Scan};
 use super::service::{RETRY, ReadError, WriteError};
 use super::watch::{Batch, Keys};
 use crate::config::cluster::{NodeId, Peer};
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::rpc::dial::{Caller, Refusal};
 use crate::rpc::link::{LinkError, Message, Multiplexer};
@@ -30,7 +31,7 @@ pub(crate) const GROUP_PROTOCOL: u32 = 1001;
 /// A group id for calls that a node should serve whichever group it belongs to.
 pub(crate) const ANY_GROUP: GroupId = 0;
 /// How long to keep trying the members of a group. After that, the client should try another node.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const TIMEOUT: Timeout = Timeout::at_least_ms(1_000).elections(4);
 /// After a member has failed, how long to keep asking the member that responded instead of switching to the leader. The
 /// leader may be out of this node's reach.
 const DETOUR: Duration = Duration::from_secs(5);
@@ -132,7 +133,7 @@ impl Message for Call {
     fn probe() -> Call {
         Call {
             group: ANY_GROUP,
-            timeout: TIMEOUT,
+            timeout: Duration::from_secs(1),
             request: GroupRequest::Ping,
             extension: None,
         }
@@ -270,7 +271,7 @@ impl Groups {
             if let Some(fenced) = fenced.take_if(|_| tried_all || is_late) {
                 return Err(fenced);
             }
-            if is_late || (tried_all && begun.elapsed() >= TIMEOUT) {
+            if is_late || (tried_all && begun.elapsed() >= TIMEOUT.of(self.caller.config())) {
                 return Err(RouteError::Unreachable(format!("group {}: {error}", group.name)));
             }
             if tried_all {
@@ -323,7 +324,7 @@ mod tests {
     fn calls_and_responses_keep_their_encoding() {
         let call = Call {
             group: 7,
-            timeout: TIMEOUT,
+            timeout: Duration::from_secs(1),
             request: GroupRequest::Status,
             extension: Some(Extension::Plain),
         };

@@ -17,6 +17,7 @@ use openraft::errors::{ClientWriteError, PreconditionFailed, RaftError};
 use openraft::raft::Precondition;
 
 use crate::config::cluster::{NodeId, Peer};
+use crate::config::timeout::Timeout;
 use crate::env::clock;
 use crate::node::Node;
 use crate::raft::{LogId, StoredMembership, TypeConfig};
@@ -25,9 +26,9 @@ use crate::rpc::message::{Admin, AdminError, Reply, Request};
 use crate::rpc::request_id;
 
 /// The timeout for probing a node.
-const ANSWER: Duration = Duration::from_secs(1);
+const ANSWER: Timeout = Timeout::at_least_ms(1_000).round_trips(8);
 /// How long a transfer of leadership may take.
-const TRANSFER: Duration = Duration::from_secs(3);
+const TRANSFER: Timeout = Timeout::at_least_ms(3_000).round_trips(8).elections(2);
 /// How long to wait for a new node to catch up. Replication to it continues after this timeout.
 const CATCH_UP: Duration = Duration::from_secs(600);
 /// The polling interval while waiting for a transfer or a catch-up.
@@ -195,7 +196,7 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
         return Err(AdminError::Refused(refusal));
     }
     let ask = node.caller.probe(&id, known.as_ref().unwrap_or(&peer));
-    let probed = match clock::timeout(ANSWER, ask).await {
+    let probed = match clock::timeout(ANSWER.of(&node.config), ask).await {
         Ok(Ok(Reply::Probe(standing))) => Ok(standing),
         Ok(Ok(_)) => Err(format!("{} responds, but is not a kvnode", peer.raft)),
         Ok(Err(error)) => Err(format!("cannot reach {id} at {}: {error}", peer.raft)),
@@ -329,11 +330,12 @@ async fn transfer(node: &Arc<Node>, to: Option<NodeId>) -> Result<(), AdminError
         .transfer_leader(to.clone())
         .await
         .map_err(|error| failed(&error))?;
-    let deadline = clock::now() + TRANSFER;
+    let limit = TRANSFER.of(&node.config);
+    let deadline = clock::now() + limit;
     while node.leader().as_ref() != Some(&to) {
         if clock::now() > deadline {
             return Err(AdminError::Unknown(format!(
-                "{to} did not become leader within {TRANSFER:?}"
+                "{to} did not become leader within {limit:?}"
             )));
         }
         clock::sleep(POLL).await;
@@ -381,16 +383,14 @@ fn voters_to_be(node: &Arc<Node>) -> BTreeSet<NodeId> {
 /// must not count.
 async fn answering(node: &Arc<Node>, members: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let caller = &node.caller;
+    let limit = ANSWER.of(&node.config);
     let ask = |id: &NodeId| {
         let (id, peer, caller) = (id.clone(), node.peer(id), caller.clone());
         let own = id == *node.id();
         tokio::spawn(async move {
             let peer = peer?;
             if !own {
-                clock::timeout(ANSWER, caller.probe(&id, &peer))
-                    .await
-                    .ok()?
-                    .ok()?;
+                clock::timeout(limit, caller.probe(&id, &peer)).await.ok()?.ok()?;
             }
             Some(id)
         })

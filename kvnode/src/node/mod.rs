@@ -36,6 +36,7 @@ use self::service::{CONFIRM, RETRY, ReadGate, Service};
 use self::throttle::Throttle;
 use crate::config::Config;
 use crate::config::cluster::{NodeId, Peer};
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::env::fs;
 use crate::raft::data_dir::DataDir;
@@ -66,13 +67,11 @@ const MAX_BEHIND_MS: u64 = 2_000;
 /// The maximum per-key overhead that one transaction can add, in bytes.
 const MOST_GROWTH: u64 = MAX_TXN_STEPS as u64 * KEY_BYTES;
 /// How long another node's disk report stays valid. Reports are sent every half second.
-const REPORT_TTL: Duration = Duration::from_secs(3);
+const REPORT_TTL: Timeout = Timeout::at_least_ms(3_000).round_trips(4);
 
 /// How long a node may go without hearing from a leader (or, as the leader, from a quorum) before it considers itself
 /// cut off. An election takes only a fraction of this.
-const CUT_OFF: Duration = Duration::from_secs(1);
-/// [`CUT_OFF`] as a multiple of the maximum election timeout. The longer of the two applies.
-const CUT_OFF_ELECTIONS: u32 = 4;
+const CUT_OFF: Timeout = Timeout::at_least_ms(1_000).elections(4);
 /// How long a cut-off node holds a request before refusing it. A client that is refused at once would retry at once.
 const MIN_WAIT: Duration = Duration::from_millis(500);
 
@@ -404,8 +403,9 @@ impl Node {
     /// The disk space available on a majority. Entries that a majority cannot store would also delay
     /// heartbeats, and therefore reads. A node that has not responded recently counts as full.
     fn room_of_majority(&self) -> Room {
+        let ttl = REPORT_TTL.of(&self.config);
         let mut rooms = self.rooms.lock();
-        rooms.retain(|_, (room, reported_at)| *room != Room::Plenty && reported_at.elapsed() < REPORT_TTL);
+        rooms.retain(|_, (room, reported_at)| *room != Room::Plenty && reported_at.elapsed() < ttl);
         if rooms.is_empty() {
             return Room::Plenty;
         }
@@ -416,7 +416,7 @@ impl Node {
         };
         let is_silent = |id: &NodeId| {
             let heard = heard.get(id).and_then(Option::as_ref);
-            *id != self.id && heard.is_none_or(|at| at.elapsed() > REPORT_TTL)
+            *id != self.id && heard.is_none_or(|at| at.elapsed() > ttl)
         };
         let voters = metrics.membership_config.membership().voter_ids();
         let mut of_voters: Vec<Room> = voters
@@ -486,12 +486,11 @@ impl Node {
     }
 
     fn is_cut_off(&self) -> bool {
-        let elections = CUT_OFF_ELECTIONS * Duration::from_millis(self.config.election_max_ms);
         let silence = match self.is_leader() {
             true => self.lag().unwrap_or_default(),
             false => self.called.lock().elapsed(),
         };
-        silence > CUT_OFF.max(elections)
+        silence > CUT_OFF.of(&self.config)
     }
 }
 
@@ -502,7 +501,7 @@ impl Service for Node {
 
     async fn propose(&self, command: Command) -> Result<Applied, Refusal> {
         if self.throttle.applies_to(&command) {
-            Box::pin(self.throttle.pay(&self.machine, &command)).await?;
+            Box::pin(self.throttle.pay(&self.machine, &command, &self.config)).await?;
         }
         let coming = (UNDER_WAY - self.under_way.available_permits()) * UNIT + command.weight();
         let room = self.log.room_for(&command.operation, coming as u64);
@@ -556,7 +555,7 @@ impl Service for Node {
         };
         match self
             .raft
-            .get_read_linearizer(wanted.with_wait_timeout(CONFIRM))
+            .get_read_linearizer(wanted.with_wait_timeout(CONFIRM.of(&self.config)))
             .await
         {
             Ok(linearizer) => Ok(linearizer.read_log_id().index()),

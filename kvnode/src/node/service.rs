@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::config::cluster::NodeId;
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
 use crate::raft::TypeConfig;
@@ -252,7 +253,7 @@ pub enum ReadError {
 }
 
 /// How long one confirmation may take before it is tried again.
-pub(crate) const CONFIRM: Duration = Duration::from_millis(500);
+pub(crate) const CONFIRM: Timeout = Timeout::at_least_ms(500).round_trips(8);
 
 /// Batches linearizable reads onto shared confirmations of leadership.
 ///
@@ -316,7 +317,8 @@ async fn rounds<S: Service>(service: Arc<S>) {
             }
             std::mem::take(&mut gate.waiting)
         };
-        let round = clock::timeout(CONFIRM, confirm(&service, Proof::Quorum)).await;
+        let limit = CONFIRM.of(&service.node().config);
+        let round = clock::timeout(limit, confirm(&service, Proof::Quorum)).await;
         let result = round.unwrap_or(Err(ReadError::Timeout));
         if let Ok(index) = result {
             service.node().gate.inner.lock().confirmed = Some((clock::now(), index));

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::config::Config;
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::raft::machine::Machine;
 use crate::rpc::message::Refusal;
@@ -22,7 +24,7 @@ const MAX_CREDIT: isize = 512 << 10;
 const MAX_DELAY: Duration = Duration::from_secs(2);
 /// How long a copy may make no progress before the throttle lets writes through. The copy is then stuck, and slowing
 /// the writers would not help it.
-const STALLED: Duration = Duration::from_secs(1);
+const STALLED: Timeout = Timeout::at_least_ms(1_000).round_trips(12);
 const POLL: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
@@ -62,7 +64,12 @@ impl Throttle {
     }
 
     /// Waits until there is credit for the command, and takes it.
-    pub(super) async fn pay(&self, machine: &Machine, command: &Command) -> Result<(), Refusal> {
+    pub(super) async fn pay(
+        &self,
+        machine: &Machine,
+        command: &Command,
+        config: &Config,
+    ) -> Result<(), Refusal> {
         let operation = &command.operation;
         // An append also pays for the existing value, because the whole value must be copied again.
         let appends = matches!(operation, Operation::Append { .. } | Operation::Txn(_));
@@ -73,20 +80,20 @@ impl Throttle {
             .sum();
         let paid = async {
             let _turn = self.queue.lock().await;
-            while !self.take(keys + operation.weight()) {
+            while !self.take(keys + operation.weight(), STALLED.of(config)) {
                 clock::sleep(POLL).await;
             }
         };
         clock::timeout(MAX_DELAY, paid).await.map_err(|_| Refusal::Busy)
     }
 
-    fn take(&self, bytes: usize) -> bool {
+    fn take(&self, bytes: usize, stalled_after: Duration) -> bool {
         match &mut *self.budget.lock() {
             Some(budget) if budget.credit > 0 => {
                 budget.credit = budget.credit.saturating_sub_unsigned(bytes);
                 true
             }
-            Some(budget) => budget.progressed.elapsed() >= STALLED,
+            Some(budget) => budget.progressed.elapsed() >= stalled_after,
             None => true,
         }
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::node::service::Service;
 use crate::state::slots::{Slot, slot_of, slot_of_prefix};
@@ -20,9 +21,7 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Time without an applied entry after which a quorum must confirm that the node is up to date.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 /// How long that confirmation may take. A failover takes only a fraction of this, so it does not end a watch.
-const CONFIRM_WITHIN: Duration = Duration::from_secs(3);
-/// [`CONFIRM_WITHIN`] as a multiple of the election timeout. The longer of the two applies.
-const CONFIRM_ELECTIONS: u32 = 8;
+const CONFIRM_WITHIN: Timeout = Timeout::at_least_ms(3_000).elections(8);
 /// Changes examined under one lock of the state machine.
 const BATCH_CHANGES: usize = 512;
 /// Bytes of values in one batch. A batch always holds whole entries.
@@ -209,7 +208,6 @@ impl<S: Service> Watch<S> {
 
 /// Whether the node has applied every write that was acknowledged before the call.
 async fn is_up_to_date<S: Service>(service: &Arc<S>) -> bool {
-    let elections = CONFIRM_ELECTIONS * Duration::from_millis(service.node().config.election_max_ms);
-    let deadline = clock::now() + CONFIRM_WITHIN.max(elections);
+    let deadline = CONFIRM_WITHIN.deadline(&service.node().config);
     service.barrier(deadline).await.is_ok()
 }

@@ -36,13 +36,14 @@ impl Line {
         }
     }
 
-    /// Sends a request once, with the timeout `limit`.
+    /// Sends a request once, with the timeout `limit`. Opening a connection has timeouts of its own: it takes several round
+    /// trips, so within `limit` it might never succeed.
     ///
     /// # Errors
     /// When the connection breaks; whether the request took effect is then unknown.
     pub(crate) async fn call(&self, request: &Request, limit: Duration) -> io::Result<Reply> {
         let kept = self.idle.lock().pop();
-        within(limit, self.call_on(kept, request)).await
+        self.call_on(kept, request, limit).await
     }
 
     /// Like [`Line::call`], for a request that may be sent twice: a heartbeat or a vote. A restart of the peer closes
@@ -52,32 +53,30 @@ impl Line {
     /// When a new connection breaks too.
     pub(crate) async fn call_with_retry(&self, request: &Request, limit: Duration) -> io::Result<Reply> {
         let kept = self.idle.lock().pop();
-        within(limit, async {
-            if kept.is_some()
-                && let Ok(reply) = self.call_on(kept, request).await
-            {
-                return Ok(reply);
+        if kept.is_some() {
+            match self.call_on(kept, request, limit).await {
+                Err(error) if error.kind() != io::ErrorKind::TimedOut => {}
+                outcome => return outcome,
             }
-            self.call_on(None, request).await
-        })
-        .await
+        }
+        self.call_on(None, request, limit).await
     }
 
-    async fn call_on(&self, kept: Option<Connection>, request: &Request) -> io::Result<Reply> {
+    async fn call_on(
+        &self,
+        kept: Option<Connection>,
+        request: &Request,
+        limit: Duration,
+    ) -> io::Result<Reply> {
         let mut connection = match kept {
             Some(connection) => connection,
             None => self.caller.connect(&self.to, &self.peer).await?,
         };
-        let reply = connection.call(request).await?;
+        let reply = clock::timeout(limit, connection.call(request)).await;
+        let reply = reply.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         self.idle.lock().push(connection);
         Ok(reply)
     }
-}
-
-async fn within<T>(limit: Duration, call: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    clock::timeout(limit, call)
-        .await
-        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::io::{AsyncWriteExt, BufReader};
 
@@ -11,6 +10,7 @@ use super::message::{Hello, PROTOCOL, Reply, Request, Welcome};
 use super::reachability::Reachability;
 use crate::config::Config;
 use crate::config::cluster::{ClusterSpec, NodeId, Peer};
+use crate::config::timeout::Timeout;
 use crate::env::{clock, net};
 use crate::secure::keyring::Keyring;
 use crate::secure::pem;
@@ -19,9 +19,9 @@ use crate::secure::stream::Stream;
 /// The TCP connect timeout. It is short because after a partition heals, a lost SYN is retransmitted only a
 /// second later, while a new one gets through at once. The peer's kernel responds however busy its process
 /// is.
-const CONNECT: Duration = Duration::from_millis(100);
+const CONNECT: Timeout = Timeout::at_least_ms(100).round_trips(2);
 /// The timeout for the handshake, which the peer's process must answer.
-const WELCOME: Duration = Duration::from_millis(400);
+const WELCOME: Timeout = Timeout::at_least_ms(400).round_trips(4);
 
 /// Opens connections to other nodes, using this node's identity and configured addresses.
 #[derive(Clone)]
@@ -71,6 +71,11 @@ impl Caller {
         }
     }
 
+    /// The settings of the calling node.
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
     /// Connects to `peer` and performs the handshake.
     ///
     /// # Errors
@@ -100,7 +105,7 @@ impl Caller {
             to_incarnation,
         };
         let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
-        let stream = clock::timeout(CONNECT, net::connect(address))
+        let stream = clock::timeout(CONNECT.of(&self.config), net::connect(address))
             .await
             .map_err(timed_out)??;
         let open = async {
@@ -116,7 +121,9 @@ impl Caller {
                 None => Err(io::ErrorKind::UnexpectedEof.into()),
             }
         };
-        clock::timeout(WELCOME, open).await.map_err(timed_out)?
+        clock::timeout(WELCOME.of(&self.config), open)
+            .await
+            .map_err(timed_out)?
     }
 
     /// Wraps a connection in TLS, if mutual TLS between nodes is configured.

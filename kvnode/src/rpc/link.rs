@@ -19,6 +19,7 @@ use super::dial::Caller;
 use super::frame;
 use super::message::{Reply, Request};
 use crate::config::cluster::{NodeId, Peer};
+use crate::config::timeout::Timeout;
 use crate::env::clock;
 use crate::secure::stream::Stream;
 
@@ -28,7 +29,7 @@ const QUEUE: usize = 4096;
 const CHECK: Duration = Duration::from_millis(250);
 /// How long a link with unanswered requests may be silent, despite probes, before it is closed. TCP itself takes
 /// minutes to notice a partition, and seconds to notice that it has healed.
-const SILENCE: Duration = Duration::from_millis(1000);
+const SILENCE: Timeout = Timeout::at_least_ms(1_000).round_trips(4);
 /// The number of bytes of requests that are collected for one write.
 const WRITE_BYTES: usize = 256 << 10;
 /// The size of the pieces in which bytes are written. Each piece must be written within [`SILENCE`].
@@ -192,6 +193,7 @@ impl LinkTask {
         first: Pending<M>,
         pending: &mut mpsc::Receiver<Pending<M>>,
     ) {
+        let silence = SILENCE.of(self.caller.config());
         let waiting: Waiting<M::Reply> = Arc::default();
         let last_activity = Arc::new(Mutex::new(clock::now()));
         let mut replies = tokio::spawn(read_replies(reader, waiting.clone(), last_activity.clone()));
@@ -217,7 +219,7 @@ impl LinkTask {
                 }
             }
             let begun = clock::now();
-            if !bytes.is_empty() && write(&mut writer, &bytes).await.is_err() {
+            if !bytes.is_empty() && write(&mut writer, &bytes, silence).await.is_err() {
                 break;
             }
             if begun.elapsed() > CHECK {
@@ -235,7 +237,7 @@ impl LinkTask {
                     if waiting.lock().is_empty() {
                         continue;
                     }
-                    if silent > SILENCE {
+                    if silent > silence {
                         break;
                     }
                     // Any reply proves that the peer is alive, so the probe's own reply is not awaited.
@@ -252,13 +254,13 @@ impl LinkTask {
 
 /// Writes in pieces, each with a timeout. This detects a partition much sooner than TCP, which is even slower
 /// to notice that it has healed.
-async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8], limit: Duration) -> io::Result<()> {
     for piece in bytes.chunks(PIECE_BYTES) {
         let written = async {
             writer.write_all(piece).await?;
             writer.flush().await
         };
-        clock::timeout(SILENCE, written)
+        clock::timeout(limit, written)
             .await
             .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     }

@@ -22,6 +22,7 @@ use super::dial::Caller;
 use super::message::{Reply, Request};
 use super::piggyback::in_company;
 use crate::config::cluster::{NodeId, Peer};
+use crate::config::timeout::Timeout;
 use crate::env::fs::off_worker;
 use crate::env::{clock, fs};
 use crate::raft::log::{self, LogStore};
@@ -29,21 +30,29 @@ use crate::raft::snapshot::SnapshotFile;
 use crate::raft::{Snapshot, TypeConfig, Vote};
 
 /// The timeout after which both sides consider a heartbeat's connection dead.
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
+const HEARTBEAT: Timeout = Timeout::at_least_ms(250).round_trips(2);
 /// The timeout for one batch of entries. It is what detects a silent link.
-pub(crate) const APPEND: Duration = Duration::from_millis(1000);
+const APPEND: Timeout = Timeout::at_least_ms(1_000).round_trips(4);
 /// The maximum number of times that this timeout is doubled, for large batches on a slow link.
 const MOST_DOUBLED: u32 = 5;
 /// The batch size in bytes below which a timeout is not attributed to a slow link.
 const LARGE: usize = 64 << 10;
 /// How long a vote may take: it includes an fsync on the other side.
-const VOTE: Duration = Duration::from_millis(500);
-/// The timeout for sending one part of a snapshot, and the timeout for installing the whole snapshot.
-const SNAPSHOT_PART: Duration = Duration::from_secs(5);
-const SNAPSHOT_INSTALL: Duration = Duration::from_secs(60);
+const VOTE: Timeout = Timeout::at_least_ms(500).round_trips(1);
+/// The timeout for sending one part of a snapshot.
+const SNAPSHOT_PART: Timeout = Timeout::at_least_ms(5_000).round_trips(8);
 /// The bytes of a snapshot in one frame. Any link that can carry entries must carry this within
 /// `SNAPSHOT_PART`.
 const SNAPSHOT_CHUNK: usize = 256 << 10;
+
+/// The timeout for a heartbeat or a batch of entries, on both sides.
+pub(crate) fn append_timeout(request: &AppendEntriesRequest<TypeConfig>) -> Timeout {
+    if request.entries.is_empty() {
+        HEARTBEAT
+    } else {
+        APPEND
+    }
+}
 
 /// Makes openraft's clients.
 #[derive(Clone)]
@@ -75,6 +84,7 @@ pub(crate) struct Client {
     /// The number of times that the append timeout has been doubled after large batches timed out.
     doubled: u32,
     ballots: Line,
+    snapshot_part: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -98,6 +108,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             log: self.log.clone(),
             doubled: 0,
             ballots: of_peer,
+            snapshot_part: SNAPSHOT_PART.of(self.caller.config()),
         }
     }
 }
@@ -111,7 +122,7 @@ impl Client {
     ) -> Result<T, RPCError<TypeConfig>> {
         let reply = match request {
             Request::Append(ref append) if append.entries.is_empty() => {
-                self.line.call_with_retry(&request, HEARTBEAT).await
+                self.line.call_with_retry(&request, limit).await
             }
             Request::Vote(_) | Request::PreVote(_) => self.ballots.call_with_retry(&request, limit).await,
             Request::Append(append)
@@ -123,15 +134,15 @@ impl Client {
             }
             Request::Append(append) => {
                 let large = append.entries.iter().map(log::weight).sum::<u64>() > LARGE as u64;
-                let limit = limit * (1 << self.doubled);
+                let extended = limit * (1 << self.doubled);
                 let begun = clock::now();
-                let reply = self.line.call(&Request::Append(append), limit).await;
+                let reply = self.line.call(&Request::Append(append), extended).await;
                 let took = begun.elapsed();
                 self.doubled = match &reply {
-                    Err(_) if large && took >= limit => (self.doubled + 1).min(MOST_DOUBLED),
+                    Err(_) if large && took >= extended => (self.doubled + 1).min(MOST_DOUBLED),
                     // An early failure means that the peer is down, not that the link is slow.
                     Err(_) => 0,
-                    Ok(_) if took < APPEND / 2 => self.doubled.saturating_sub(1),
+                    Ok(_) if took < limit / 2 => self.doubled.saturating_sub(1),
                     Ok(_) => self.doubled,
                 };
                 reply
@@ -148,6 +159,7 @@ impl Client {
         &mut self,
         vote: Vote,
         snapshot: &Snapshot,
+        install_within: Duration,
     ) -> io::Result<SnapshotResponse<TypeConfig>> {
         let path = snapshot.snapshot.path.clone();
         let file = Arc::new(off_worker(move || fs::open_to_the_end(&path)).await?);
@@ -155,13 +167,13 @@ impl Client {
             vote,
             meta: snapshot.meta.clone(),
         };
-        self.line.call(&begin, SNAPSHOT_PART).await?;
+        self.line.call(&begin, self.snapshot_part).await?;
         while let Some(chunk) = next_chunk(file.clone()).await? {
             self.line
-                .call(&Request::SnapshotBytes(chunk), SNAPSHOT_PART)
+                .call(&Request::SnapshotBytes(chunk), self.snapshot_part)
                 .await?;
         }
-        match self.line.call(&Request::SnapshotEnd, SNAPSHOT_INSTALL).await? {
+        match self.line.call(&Request::SnapshotEnd, install_within).await? {
             Reply::Snapshot(response) => Ok(response),
             _ => Err(unexpected()),
         }
@@ -185,10 +197,11 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let span = Span::of(&request);
-        self.ask(Request::Append(request), APPEND, |reply| match reply {
+        let limit = append_timeout(&request).of_call(option.hard_ttl());
+        self.ask(Request::Append(request), limit, |reply| match reply {
             Reply::Append(appended) => appended.into_result(span),
             _ => None,
         })
@@ -209,18 +222,28 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(Request::Vote(request), VOTE, vote_response).await
+        self.ask(
+            Request::Vote(request),
+            VOTE.of_call(option.hard_ttl()),
+            vote_response,
+        )
+        .await
     }
 
     // openraft's default grants every pre-vote without asking the peer, which defeats its purpose.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(Request::PreVote(request), VOTE, vote_response).await
+        self.ask(
+            Request::PreVote(request),
+            VOTE.of_call(option.hard_ttl()),
+            vote_response,
+        )
+        .await
     }
 
     async fn full_snapshot(
@@ -228,11 +251,11 @@ impl RaftNetworkV2<TypeConfig> for Client {
         vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.send_snapshot(vote, &snapshot) => sent.map_err(|error| {
+            sent = self.send_snapshot(vote, &snapshot, option.hard_ttl()) => sent.map_err(|error| {
                 // Other errors mean that the peer is unreachable, which heartbeats already report.
                 if error.kind() == io::ErrorKind::Other {
                     let snapshot = snapshot.snapshot.path.display();
@@ -246,9 +269,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.line.call(&Request::TransferLeader(request), VOTE).await {
+        let limit = VOTE.of_call(option.hard_ttl());
+        match self.line.call(&Request::TransferLeader(request), limit).await {
             Ok(Reply::TransferLeader(response)) => Ok(response),
             Ok(_) => Err(RPCError::Network(NetworkError::new(&unexpected()))),
             Err(error) => Err(unreachable(&error)),

@@ -8,6 +8,7 @@ use futures_util::future::{join_all, try_join_all};
 
 use super::group::{self, unexpected};
 use super::survey;
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::env::rng;
 use crate::node::Node;
@@ -18,7 +19,7 @@ use crate::state::control::Control;
 use crate::state::table::{Edit, Group, GroupId, Members, Table};
 
 /// How long a listing waits for the status of each group.
-const STATUS: Duration = Duration::from_millis(500);
+const STATUS: Timeout = Timeout::at_least_ms(500).round_trips(12);
 /// How often the end of the moves is checked for.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -40,7 +41,7 @@ pub(crate) async fn list<S: Service>(service: &Arc<S>, deadline: Instant) -> Res
             blocked: None,
         });
     };
-    let deadline = deadline.min(clock::now() + STATUS);
+    let deadline = deadline.min(STATUS.deadline(&service.node().config));
     let statuses = table.groups.iter().map(|group| {
         group::status(service, group, deadline).map_err(|error| match error {
             RouteError::Fenced(why) => why,

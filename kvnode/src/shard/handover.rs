@@ -6,13 +6,13 @@
 //! data they hold. All decisions are in the two groups' logs: after a failure, any leader starts the copy again.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tracing::info;
 
 use super::group;
+use crate::config::timeout::Timeout;
+use crate::env::rng;
 use crate::env::worker::aside;
-use crate::env::{clock, rng};
 use crate::node::error::RouteError;
 use crate::node::service::{Service, WriteError};
 use crate::node::throttle::ITEM_BYTES;
@@ -30,7 +30,7 @@ const FEW_CHUNKS: usize = 2;
 /// the throttle lets writes through.
 const MAX_ROUNDS: usize = 32;
 /// How long one step may take.
-const STEP: Duration = Duration::from_secs(5);
+const STEP: Timeout = Timeout::at_least_ms(5_000).round_trips(32);
 
 /// Ends the move in both groups. Returns the revision at which the slots were handed over, or none if the move was
 /// abandoned because the operator has chosen another target.
@@ -64,7 +64,9 @@ pub(super) async fn hand_over<S: Service>(
     // Get the revision from an up-to-date status rather than the local state, because a new leader may not have applied
     // everything yet.
     Ok(Some(
-        group::own_status(service, clock::now() + STEP).await?.revision,
+        group::own_status(service, STEP.deadline(&service.node().config))
+            .await?
+            .revision,
     ))
 }
 
@@ -168,7 +170,13 @@ impl<S: Service> Handover<'_, S> {
     }
 
     async fn send_control(&self, group: &Group, control: Control) -> Result<(), RouteError> {
-        group::control(self.service, group, &control, clock::now() + STEP).await
+        group::control(
+            self.service,
+            group,
+            &control,
+            STEP.deadline(&self.service.node().config),
+        )
+        .await
     }
 }
 

@@ -10,6 +10,7 @@ use tracing::{debug, info, warn};
 
 use super::handover::hand_over;
 use super::{group, survey};
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
 use crate::node::error::RouteError;
@@ -20,11 +21,12 @@ use crate::state::table::{Edit, GroupId};
 
 /// How often the state is checked for work.
 const TICK: Duration = Duration::from_millis(20);
-/// The timeout for sending the table to another group. Also the pause after a move has failed, unless a group merely
-/// refused a step or the slots are frozen.
+/// The timeout for sending the table to another group.
+const PUSH: Timeout = Timeout::at_least_ms(500).round_trips(12);
+/// The pause after a move has failed, unless a group merely refused a step or the slots are frozen.
 const SLOW_TICK: Duration = Duration::from_millis(500);
 /// How long a call may take.
-const CALL: Duration = Duration::from_secs(2);
+const CALL: Timeout = Timeout::at_least_ms(2_000).round_trips(16);
 
 /// Runs for as long as the node does.
 pub(crate) async fn run<S: Service>(service: Arc<S>) {
@@ -116,7 +118,7 @@ async fn move_slots<S: Service>(service: &Arc<S>) {
 async fn sweep<S: Service>(service: &Arc<S>) {
     loop {
         leading(service.node(), |shard| shard.sweep.clone()).await;
-        if group::write(service, Control::Sweep.command(), deadline())
+        if group::write(service, Control::Sweep.command(), deadline(service))
             .await
             .is_err()
         {
@@ -134,7 +136,8 @@ async fn push_table<S: Service>(service: &Arc<S>) {
         let epoch = shard.table.epoch;
         let mut behind: Vec<_> = shard.table.groups[1..].iter().collect();
         behind.retain(|group| installed.get(&group.id) != Some(&epoch));
-        let (install, deadline) = (Control::Install(shard.table.clone()), clock::now() + SLOW_TICK);
+        let install = Control::Install(shard.table.clone());
+        let deadline = PUSH.deadline(&service.node().config);
         let pushes = behind
             .iter()
             .map(|group| group::control(service, group, &install, deadline));
@@ -158,18 +161,29 @@ async fn refresh<S: Service>(service: &Arc<S>, shard: &Shard) -> Result<(), Rout
     if shard.holds_table() {
         return Ok(());
     }
-    let first = group::status(service, shard.table.first(), deadline()).await?;
+    let first = group::status(service, shard.table.first(), deadline(service)).await?;
     let known = service.node().shard().map_or(0, |shard| shard.table.epoch);
     if let Some(first) = first.shard.filter(|first| first.table.epoch > known) {
-        group::write(service, Control::Install(first.table).command(), deadline()).await?;
+        group::write(
+            service,
+            Control::Install(first.table).command(),
+            deadline(service),
+        )
+        .await?;
     }
     Ok(())
 }
 
 async fn edit<S: Service>(service: &Arc<S>, shard: &Shard, edit: Edit) -> Result<(), RouteError> {
-    group::control(service, shard.table.first(), &Control::Edit(edit), deadline()).await
+    group::control(
+        service,
+        shard.table.first(),
+        &Control::Edit(edit),
+        deadline(service),
+    )
+    .await
 }
 
-fn deadline() -> Instant {
-    clock::now() + CALL
+fn deadline<S: Service>(service: &Arc<S>) -> Instant {
+    CALL.deadline(&service.node().config)
 }

@@ -3,14 +3,14 @@
 //! All checks come first. If a request fails after them, repeating it completes it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 
 use super::admin::{self, fresh_id};
 use super::group::{self, unexpected};
 use super::survey;
-use crate::env::clock::{self, Instant};
+use crate::config::timeout::Timeout;
+use crate::env::clock::Instant;
 use crate::env::rng;
 use crate::node::Node;
 use crate::node::error::RouteError;
@@ -22,7 +22,7 @@ use crate::state::slots::SlotSet;
 use crate::state::table::{Edit, FIRST_GROUP, Group, Members, Table};
 
 /// How long a node may take to respond before it counts as down.
-const SILENCE: Duration = Duration::from_secs(1);
+const SILENCE: Timeout = Timeout::at_least_ms(1_000).round_trips(12);
 /// How far above the highest known revision a lost group's slots continue. The group's own last revision is unknown,
 /// and no version may be used twice. The gap equals eleven days at 100,000 writes a second.
 const REVISION_GAP: u64 = 100_000_000_000;
@@ -174,7 +174,7 @@ async fn newest_table<S: Service>(
 async fn check_version(node: &Node, group: &Group, table: &Table) -> Result<bool, RouteError> {
     let outcomes = node
         .groups
-        .survey(group, table.version(), clock::now() + SILENCE)
+        .survey(group, table.version(), SILENCE.deadline(&node.config))
         .await;
     let mut is_fenced = false;
     for (id, outcome) in group.members.keys().zip(outcomes) {
@@ -209,7 +209,7 @@ impl<'t> Loss<'t> {
     ) -> Result<Loss<'t>, RouteError> {
         let node = service.node();
         let others = || table.groups.iter().filter(|group| group.id != lost.id);
-        let soon = deadline.min(clock::now() + SILENCE);
+        let soon = deadline.min(SILENCE.deadline(&node.config));
         let (reports, statuses) = tokio::join!(
             survey::reports(node, lost, table, SILENCE),
             join_all(

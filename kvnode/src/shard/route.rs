@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
 use super::group::{self, unexpected};
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
 use crate::node::error::RouteError;
@@ -23,9 +24,9 @@ use crate::state::table::{Group, GroupId, Table};
 /// The pause before a request is repeated while its slot is being handed over.
 const PAUSE: Duration = Duration::from_millis(5);
 /// A request is not repeated this close to its deadline, so that it fails as not applied rather than as unknown.
-const MARGIN: Duration = Duration::from_millis(100);
+const MARGIN: Timeout = Timeout::at_least_ms(100).round_trips(2);
 /// How long a scan waits for groups to advance their revisions.
-const ADVANCE: Duration = Duration::from_secs(1);
+const ADVANCE: Timeout = Timeout::at_least_ms(1_000).round_trips(12);
 
 /// Applies a command in the group of its first key.
 pub(crate) async fn write<S: Service>(
@@ -96,7 +97,9 @@ async fn follow<S: Service>(
             None => Err(RouteError::Elsewhere(next)),
         };
         match result {
-            Err(RouteError::Elsewhere(group)) if clock::now() + MARGIN < deadline => next = group,
+            Err(RouteError::Elsewhere(group)) if MARGIN.deadline(&service.node().config) < deadline => {
+                next = group
+            }
             result => return result,
         }
         if std::mem::replace(&mut redirected, true) {
@@ -156,7 +159,7 @@ pub(crate) async fn scan<S: Service>(
             }
             return Ok(merge(scan, pages.into_iter().map(|(_, page, _)| page).collect()));
         }
-        if clock::now() + MARGIN >= deadline {
+        if MARGIN.deadline(&service.node().config) >= deadline {
             return Err(RouteError::Elsewhere(ANY_GROUP));
         }
         (retried, freshness.level) = (true, Level::Linearizable);
@@ -182,7 +185,9 @@ async fn make_watchable<S: Service>(
     let latest = pages.iter().map(|(_, page, _)| page.index).fold(floor, u64::max);
     let lagging = pages.iter().filter(|(_, page, _)| page.index < latest);
     // The scan itself must not fail or wait long because a group cannot write.
-    let limit = ADVANCE.min(deadline.saturating_duration_since(clock::now()) / 3);
+    let limit = ADVANCE
+        .of(&service.node().config)
+        .min(deadline.saturating_duration_since(clock::now()) / 3);
     let lagging = lagging.map(|(group, ..)| *group).collect();
     group::advance(service, lagging, latest, clock::now() + limit)
         .await

@@ -1,8 +1,9 @@
 //! Compares this node's state with the other groups', and raises the fence if it has been lost or rolled back.
 //!
 //! Twice a second, each node of the first group calls every member of the other groups, and each of those calls every
-//! member of the first group. A node that starts calls all groups before it serves. Both sides of such a call learn the
-//! other's table.
+//! member of the first group. A node that starts calls all groups before it serves, and so does one that gets no report
+//! from the first group. Both sides of such a call learn the other's table. Emptied nodes learn from these calls that
+//! they were a group ([`bootstrap`](crate::node::bootstrap)).
 //!
 //! A node that merely lags looks like one that has lost its state. So a node repeats a failed check after a read
 //! barrier. Whatever another group has seen was committed before that barrier, so it must then be in this node's state.
@@ -14,6 +15,7 @@ use futures_util::future::join_all;
 use tracing::{error, info};
 
 use super::group;
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
 use crate::node::error::RouteError;
@@ -23,18 +25,22 @@ use crate::state::control::Control;
 use crate::state::shard::Shard;
 use crate::state::table::{Edit, FIRST_GROUP, Group, Table, TableVersion};
 
-/// The pause between surveys, and also a survey's timeout.
+/// The time between the starts of two surveys.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The timeout of a survey.
+const SURVEY: Timeout = Timeout::at_least_ms(500).round_trips(12);
 /// How long a read barrier or a write may take.
-const CALL: Duration = Duration::from_secs(2);
+const CALL: Timeout = Timeout::at_least_ms(2_000).round_trips(16);
 
 /// Runs for as long as the node does.
 pub(super) async fn run<S: Service>(service: &Arc<S>) {
     let node = service.node();
     let mut logged = None;
+    let mut is_first_silent = false;
     loop {
+        let begun = clock::now();
         if let Some(shard) = node.shard()
-            && let Ok(table) = compare(node, &shard).await
+            && let Ok(table) = compare(node, &shard, &mut is_first_silent).await
         {
             node.note_verified();
             if node.is_leader() {
@@ -49,27 +55,31 @@ pub(super) async fn run<S: Service>(service: &Arc<S>) {
             None => info!("the fence is lifted"),
         }
         logged = fenced;
-        clock::sleep(if node.is_verified() { INTERVAL } else { RETRY }).await;
+        let interval = if node.is_verified() { INTERVAL } else { RETRY };
+        clock::sleep(interval.saturating_sub(begun.elapsed()).max(RETRY)).await;
     }
 }
 
 /// Asks the other groups, and fences this node if their responses call for it. Returns the newest table.
-async fn compare(node: &Arc<Node>, shard: &Shard) -> Result<Table, RouteError> {
-    let asks_all = shard.holds_table() || !node.is_verified();
+/// `is_first_silent` records for the next survey whether the first group sent no report.
+async fn compare(node: &Arc<Node>, shard: &Shard, is_first_silent: &mut bool) -> Result<Table, RouteError> {
+    let asks_all = shard.holds_table() || !node.is_verified() || *is_first_silent;
     let groups = &shard.table.groups[..if asks_all { shard.table.groups.len() } else { 1 }];
     let others = groups.iter().filter(|group| group.id != shard.group);
-    let surveys = join_all(others.map(|group| reports(node, group, &shard.table, INTERVAL))).await;
+    let surveys = join_all(others.map(|group| reports(node, group, &shard.table, SURVEY))).await;
     let reports: Vec<Report> = surveys.into_iter().flatten().collect();
+    let is_from_first = |report: &Report| report.shard.is_some_and(|(id, _)| id == shard.table.first().id);
+    *is_first_silent = !reports.iter().any(is_from_first);
     let mut table = &shard.table;
     if shard.holds_table() {
         for (_, version) in reports.iter().filter_map(|report| report.shard) {
-            check_table(node, version, clock::now() + CALL).await?;
+            check_table(node, version, CALL.deadline(&node.config)).await?;
         }
     } else if let Some(newest) =
         (reports.iter().filter_map(|report| report.newer.as_ref())).max_by_key(|table| table.epoch)
     {
         table = newest;
-        let shard = current(node, clock::now() + CALL).await?;
+        let shard = current(node, CALL.deadline(&node.config)).await?;
         if let Some(conflict) = shard.conflict_with(table) {
             node.raise_fence(Some(shard.group), conflict.to_string()).await;
         }
@@ -79,10 +89,10 @@ async fn compare(node: &Arc<Node>, shard: &Shard) -> Result<Table, RouteError> {
 }
 
 /// Asks the members of `group` for their reports. Reports from nodes with another group id are dropped.
-pub(super) async fn reports(node: &Node, group: &Group, table: &Table, limit: Duration) -> Vec<Report> {
+pub(super) async fn reports(node: &Node, group: &Group, table: &Table, limit: Timeout) -> Vec<Report> {
     let outcomes = node
         .groups
-        .survey(group, table.version(), clock::now() + limit)
+        .survey(group, table.version(), limit.deadline(&node.config))
         .await;
     let reports = outcomes.into_iter().flatten();
     reports
@@ -122,15 +132,15 @@ async fn check_for_twin(node: &Arc<Node>, shard: &Shard, table: &Table) -> Resul
     else {
         return Ok(());
     };
-    let reports = reports(node, listed, table, INTERVAL).await;
+    let reports = reports(node, listed, table, SURVEY).await;
     let is_twin = |report: &Report| report.incarnations.is_disjoint(&node.incarnations());
     if reports.is_empty() || !reports.iter().all(is_twin) {
         return Ok(());
     }
-    node.barrier(clock::now() + CALL).await?;
+    node.barrier(CALL.deadline(&node.config)).await?;
     let status = node
         .groups
-        .call(listed, &GroupRequest::Status, clock::now() + CALL);
+        .call(listed, &GroupRequest::Status, CALL.deadline(&node.config));
     if status.await.is_ok() && reports.iter().all(is_twin) {
         let addresses: Vec<_> = listed.members.values().map(|peer| peer.raft.as_str()).collect();
         let why = format!("another copy of {} runs at {}", listed.name, addresses.join(", "));
@@ -145,7 +155,8 @@ async fn exchange<S: Service>(service: &Arc<S>, table: Table) -> Result<(), Rout
     let node = service.node();
     node.check_fence()?;
     let shard = node.shard().expect("a cluster stays sharded");
-    let (members, deadline) = (node.members(), clock::now() + CALL);
+    let members = node.members();
+    let deadline = CALL.deadline(&node.config);
     if table.epoch > shard.table.epoch {
         group::write(service, Control::Install(table.clone()).command(), deadline).await?;
     }
@@ -159,7 +170,7 @@ async fn exchange<S: Service>(service: &Arc<S>, table: Table) -> Result<(), Rout
 /// Checks this node's state against a call from another group, and fences the node if they disagree. The call shows
 /// that the caller expects a group at this address, and may carry the version of the caller's table.
 pub(super) async fn examine(node: &Arc<Node>, call: &Call, deadline: Instant) {
-    let deadline = deadline.min(clock::now() + INTERVAL);
+    let deadline = deadline.min(SURVEY.deadline(&node.config));
     if let Some(shard) = node.shard() {
         if let Some(Extension::Survey(table)) = call.extension
             && shard.group == call.group
@@ -167,14 +178,14 @@ pub(super) async fn examine(node: &Arc<Node>, call: &Call, deadline: Instant) {
             // The check fails without a quorum. Ignore that, since the next call repeats it.
             let _ = check_table(node, table, deadline).await;
         }
+    } else if node.is_pristine() {
+        node.note_expected();
     } else if node.fenced().is_none()
         && node.leader_in_reach().is_some()
         && node.barrier(deadline).await.is_ok()
         && node.shard().is_none()
     {
-        let why = "a sharded cluster expects one of its groups at this address, but these nodes have none of its state, \
-                   so their data directories have been emptied or replaced";
-        node.raise_fence(None, why.to_owned()).await;
+        node.fence_as_emptied().await;
     }
 }
 

@@ -8,12 +8,12 @@
 //! A group without slots makes no changes, so it is asked only for those from before it handed its last slots over.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::TryFutureExt;
 use futures_util::future::{join_all, select_all, try_join_all};
 
 use super::group::{self, unexpected};
+use crate::config::timeout::Timeout;
 use crate::env::clock::{self, Instant};
 use crate::node::error::RouteError;
 use crate::node::groups::{GroupChanges, GroupReply, GroupRequest, GroupStatus};
@@ -22,7 +22,7 @@ use crate::node::watch::{self as local, Batch, KEEP_ALIVE, Keys, Update, WatchEr
 use crate::state::table::{Group, Table};
 
 /// How long a group may be out of reach before the watch ends. A failover takes a fraction of it.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const TIMEOUT: Timeout = Timeout::at_least_ms(3_000).round_trips(16).elections(4);
 
 /// A position in the changes of the whole cluster.
 pub(crate) struct Watch<S> {
@@ -36,7 +36,10 @@ pub(crate) struct Watch<S> {
 impl<S: Service> Watch<S> {
     /// Starts after the revision `from`, or else after every write that was acknowledged before the call.
     pub(crate) async fn start(service: Arc<S>, keys: Keys, from: Option<u64>) -> Result<Self, WatchError> {
-        let admitted = service.node().admit(clock::now() + TIMEOUT).await;
+        let admitted = service
+            .node()
+            .admit(TIMEOUT.deadline(&service.node().config))
+            .await;
         admitted.map_err(|error| ended(error, from.unwrap_or(0)))?;
         let local = local::Watch::start(service.clone(), keys.clone(), from).await;
         let mut watch = Watch {
@@ -50,7 +53,7 @@ impl<S: Service> Watch<S> {
             (watch.after, watch.local) = (local.after(), Some(local));
             return Ok(watch);
         };
-        let deadline = clock::now() + TIMEOUT;
+        let deadline = TIMEOUT.deadline(&watch.service.node().config);
         let now = watch.synchronize(&shard.table, deadline).await;
         let now = now.map_err(|error| ended(error, watch.after))?;
         watch.after = from.unwrap_or(now);
@@ -82,7 +85,7 @@ impl<S: Service> Watch<S> {
 
     async fn next_merged(&mut self) -> Result<Update, WatchError> {
         let keep_alive = clock::now() + KEEP_ALIVE;
-        let mut deadline = clock::now() + TIMEOUT;
+        let mut deadline = TIMEOUT.deadline(&self.service.node().config);
         loop {
             let shard = self.service.node().shard().expect("a cluster stays sharded");
             let table = &shard.table;
@@ -132,7 +135,7 @@ impl<S: Service> Watch<S> {
                 // again.
                 let _ = select_all(polls).await;
             }
-            deadline = clock::now() + TIMEOUT;
+            deadline = TIMEOUT.deadline(&self.service.node().config);
         }
     }
 

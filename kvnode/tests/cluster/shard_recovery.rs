@@ -353,13 +353,60 @@ fn an_emptied_group_is_fenced_without_client_traffic_and_stays_so() {
     assert_eq!(ok(&one, &format!("/get?key={HIGH}"))["value"], "v");
 }
 
+/// Empties all nodes of a group and starts them. None may acknowledge a write before it is fenced.
+fn emptied_never_serves(group: &mut Cluster) {
+    group.kill_all();
+    group.numbers().for_each(|node| group.wipe(node));
+    group.start_all();
+    let write = format!("/set?key={HIGH}&value=lost");
+    for node in group.numbers() {
+        eventually("a write is refused by the fence", || {
+            let answer = crate::http::request(group.http(node), "GET", &write, b"").ok()?;
+            let body = answer.json();
+            assert_eq!(body["outcome"], "not_applied", "n{node}: {body}");
+            (body["error"] == "fenced").then_some(())
+        });
+    }
+}
+
+#[test]
+fn emptied_nodes_acknowledge_no_write() {
+    let (one, mut two) = (Cluster::started(1, &[]), Cluster::started(3, &[]));
+    must(&one, &["add-group", "g2", two.spec()]);
+    // Repeated, because the first group's next call may come before or after an election.
+    for _ in 0..3 {
+        emptied_never_serves(&mut two);
+    }
+    must(&one, &["recover-group", "g2", two.spec(), "--allow-empty"]);
+}
+
+#[test]
+fn emptied_nodes_acknowledge_no_write_while_the_first_group_is_down() {
+    let (mut one, _two) = two_groups();
+    let mut three = Cluster::started(1, &[]);
+    must(&one, &["add-group", "g3", three.spec()]);
+    // The second group takes part in this move, so it knows the third.
+    must(&one, &["move", "512-600", "g3"]);
+    one.kill_all();
+    emptied_never_serves(&mut three);
+}
+
+#[test]
+fn emptied_nodes_acknowledge_no_write_if_other_groups_reach_only_one_of_them() {
+    let (one, mut two) = (Cluster::started(1, &[]), Cluster::started(1, &[]));
+    must(&one, &["add-group", "g2", two.spec()]);
+    // The slot table lists only the first node.
+    let unlisted = two.plan_another();
+    two.start(unlisted);
+    eventually("the node responds", || two.status(unlisted));
+    emptied_never_serves(&mut two);
+}
+
 #[test]
 fn an_emptied_first_group_is_fenced() {
     let (mut one, two) = two_groups();
     ok(&two, &format!("/set?key={HIGH}&value=kept"));
-    one.kill_all();
-    one.wipe(1);
-    one.start(1);
+    emptied_never_serves(&mut one);
     fenced(&one, 1, "emptied");
     must(&two, &["recover-group", "g1", one.spec(), "--allow-empty"]);
     assert_eq!(ok(&one, &format!("/get?key={HIGH}"))["value"], "kept");

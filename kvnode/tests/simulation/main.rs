@@ -6,6 +6,7 @@
 //!
 //!     SIMULATIONS=200 SIMULATION_SEED=7 ci/simulation
 
+mod slow_links;
 mod world;
 
 use checker::{CheckOptions, Verdict, check};

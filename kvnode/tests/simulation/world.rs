@@ -27,7 +27,7 @@ use turmoil::Sim;
 /// The nodes of a world with one group, and with two.
 pub(crate) const ONE_GROUP: Nodes = &["n1", "n2", "n3"];
 pub(crate) const TWO_GROUPS: Nodes = &["n1", "n2", "n3", "n4", "n5", "n6"];
-const GROUP_SIZE: usize = 3;
+pub(crate) const GROUP_SIZE: usize = 3;
 const CLIENTS: u64 = 5;
 const KEYS: u64 = 3;
 /// The times at which faults start, faults end, and the clients stop.
@@ -74,11 +74,7 @@ pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> SimulationResult {
     let mut sim = builder.build();
     let groups = nodes.chunks(GROUP_SIZE);
     for (group, &node) in groups.flat_map(|group| group.iter().map(move |node| (group, node))) {
-        let config = config(node, group, &folder.path().join(node), bugs);
-        sim.host(node, move || {
-            let running = start(config.clone());
-            async move { Ok(Runtime::scope(random_u64(), running).await?) }
-        });
+        host(&mut sim, config(node, group, &folder.path().join(node), bugs));
     }
     let log = Log::default();
     let joined = Arc::new(AtomicBool::new(false));
@@ -120,7 +116,7 @@ pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> SimulationResult {
 ///
 /// tokio numbers tasks with one counter for the whole process, and keeps them in a few lists, chosen by that number.
 /// A killed node's tasks are dropped list by list, so the numbers decide the order in which its sockets close.
-fn align_task_ids() -> MutexGuard<'static, ()> {
+pub(crate) fn align_task_ids() -> MutexGuard<'static, ()> {
     /// A multiple of the number of lists.
     const ALIGNMENT: u64 = 1024;
     static RUNNING: Mutex<()> = Mutex::new(());
@@ -135,6 +131,14 @@ fn align_task_ids() -> MutexGuard<'static, ()> {
     guard
 }
 
+/// Adds a machine that runs this node.
+pub(crate) fn host(sim: &mut Sim<'_>, config: Config) {
+    sim.host(config.id.to_string(), move || {
+        let running = start(config.clone());
+        async move { Ok(Runtime::scope(random_u64(), running).await?) }
+    });
+}
+
 fn start(config: Config) -> kvnode::run::Running {
     let ready: kvnode::run::Ready = Box::new(|_| ());
     #[cfg(feature = "planted-bugs")]
@@ -143,12 +147,12 @@ fn start(config: Config) -> kvnode::run::Running {
     kvnode::run::run_here(config, ready)
 }
 
-fn members(group: &[&str]) -> String {
+pub(crate) fn members(group: &[&str]) -> String {
     let members = group.iter().map(|node| format!("{node}={node}:8000:7000"));
     members.collect::<Vec<_>>().join(",")
 }
 
-fn config(node: &str, group: &[&str], data: &Path, bugs: &[&str]) -> Config {
+pub(crate) fn config(node: &str, group: &[&str], data: &Path, bugs: &[&str]) -> Config {
     let cluster = members(group);
     let data = data.to_string_lossy();
     let mut words = vec![
@@ -362,14 +366,15 @@ fn latest(log: &Log, key: &str) -> Option<Value> {
 }
 
 /// Why there is no answer.
-enum Lost {
+#[derive(Debug)]
+pub(crate) enum Lost {
     /// The request was never sent.
     Unsent,
     /// The request or the response was lost.
     Unheard,
 }
 
-async fn ask(
+pub(crate) async fn ask(
     node: &str,
     f: &str,
     key: &str,
@@ -384,6 +389,7 @@ async fn ask(
     let connection = tokio::spawn(connection);
     let (method, target, body) = match f {
         "get" => (Method::GET, format!("/get?key={key}"), Bytes::new()),
+        "status" | "ready" => (Method::GET, format!("/{f}"), Bytes::new()),
         f => (Method::POST, format!("/{f}"), Bytes::from(request.to_string())),
     };
     let request = Request::builder().method(method).uri(target).header("host", node);

@@ -1,7 +1,6 @@
 //! Maps each path to its handler.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::http::request::Parts;
@@ -12,12 +11,12 @@ use super::context::Ask;
 use super::reply::{Failure, Reply, json_reply, typed};
 use super::{cluster, kv, shards, watch};
 use crate::api::metrics;
-use crate::env::clock;
+use crate::config::timeout::Timeout;
 use crate::node::error::RouteError;
 use crate::node::service::Service;
 
 /// How long `/ready` waits for a quorum.
-const READY: Duration = Duration::from_millis(500);
+const READY: Timeout = Timeout::at_least_ms(500).round_trips(12);
 /// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("openapi.json");
 
@@ -104,7 +103,7 @@ async fn ready<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 /// Checks readiness: a leader is known and confirmed, this node has applied every acknowledged write, and it is not
 /// fenced.
 pub(crate) async fn readiness<S: Service>(service: &Arc<S>) -> Result<(), Failure> {
-    let deadline = clock::now() + READY;
+    let deadline = READY.deadline(&service.node().config);
     let confirmed = service.barrier(deadline).await;
     match service
         .node()
