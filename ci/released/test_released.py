@@ -338,6 +338,18 @@ class Released(unittest.TestCase):
     def test_hunt_with_lists_opens(self) -> None:
         self.repeat_command("hunt-lists")
 
+    def test_run_of_a_scenario_opens_and_runs_again(self) -> None:
+        self.repeat_command("scenario-run")
+
+    def test_crash_finding_of_a_cluster_replays_and_bundles(self) -> None:
+        self.repeat_command("crash-cluster")
+
+    def test_hunt_with_a_finding_of_crash_states_bundles(self) -> None:
+        self.repeat_command("hunt-turns")
+
+    def test_stall_with_a_control_stays_invalid(self) -> None:
+        self.repeat_command("contrast-run")
+
     def test_a_run_of_a_users_workload_stays_invalid(self):
         self.repeat_command("own-booking")
 

@@ -46,6 +46,7 @@ fn system_files_open_with_all_their_variants() {
         ("b048e19e", 43),
         ("777c2567", 43),
         ("a3d6969a", 43),
+        ("860800bc", 43),
     ] {
         let dir = folder();
         unpack(&format!("systems/{release}.tar.gz"), dir.path());
