@@ -78,7 +78,7 @@ runs:
     - name: Restore Ordeal from the cache
       if: inputs.program == '' && inputs.archive == ''
       id: cache
-      uses: actions/cache/restore@v5
+      uses: actions/cache/restore@v6
       with:
         path: |
           ${{ runner.temp }}/ordeal-target/release/workloads
@@ -97,7 +97,7 @@ runs:
         cargo +1.100 build --release --locked -p kvnode -p workloads -p ordeal-drivers
     - name: Save Ordeal to the cache, before a finding can fail the job
       if: steps.build.outcome == 'success'
-      uses: actions/cache/save@v5
+      uses: actions/cache/save@v6
       with:
         path: |
           ${{ runner.temp }}/ordeal-target/release/workloads
