@@ -5,6 +5,7 @@ import re
 import subprocess
 from dataclasses import dataclass
 from functools import cache
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,7 @@ def read_json(file: Path) -> Json:
 
 @dataclass(frozen=True)
 class Finding:
+    # How long the search had run when it reported the finding. Infinite if that was not recorded.
     seconds: float
     folder: Path
     workload: str = ""
@@ -66,7 +68,8 @@ class Finding:
 
     def __str__(self) -> str:
         detail = self.crash["cause"] if self.crash else f"{self.workload}; faults: {self.faults or 'none'}"
-        return f"{self.anomaly} after {self.seconds:.0f} s" + (f" ({detail})" if self.workload else "")
+        when = "at an unrecorded time" if self.seconds == inf else f"after {self.seconds:.0f} s"
+        return f"{self.anomaly} {when}" + (f" ({detail})" if self.workload else "")
 
 
 @dataclass(frozen=True)

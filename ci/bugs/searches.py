@@ -16,6 +16,7 @@ from pathlib import Path
 
 from .findings import CANNOT_TELL, Finding, read_json
 from .install import InstallError, install
+from .reported import Stopwatch, crash_findings, seconds_until_reported
 from .rows import ROOT, Row, Subject
 
 # How long a command may outlast its budget. Its last run may wait three minutes for the store to recover.
@@ -75,9 +76,7 @@ class Search:
             return Result(crash["verdict"], True, tuple(findings), extent)
         if not (hunt := read_json(self.folder / "hunt/hunt.json")):
             return Result()
-        stage = hunt.get("crash", {})
-        new = [it for it in stage.get("findings", ()) if not it["known"]]
-        findings = [Finding.of_crash(it, stage["began_s"] + it["seconds"]) for it in new]
+        findings = [Finding.of_crash(it, seconds_until_reported(self.folder, it)) for it in crash_findings(hunt)]
         for it in hunt["findings"]:
             folder = Path(it["folder"] or self.folder)
             findings.append(Finding(it["seconds"], folder, it["workload"], it["anomaly"], ",".join(it["faults"])))
@@ -90,7 +89,7 @@ class Search:
         return bool(row.signature and row.signature.matches(finding, self.args.workloads.with_name("checker")))
 
     def first_of(self, row: Row) -> Finding | None:
-        """The last run of a campaign may outlast the budget. What it finds then does not count."""
+        """The last run of a campaign may outlast the budget. What it reports then does not count."""
         is_campaign = self.method not in ("crash", "run")
         in_time = (it for it in self.result().findings if it.seconds <= self.args.budget or not is_campaign)
         return next((it for it in in_time if self.matches(row, it)), None)
@@ -110,17 +109,22 @@ class Search:
             env = installed.environment(self.subject.jars)
         command = [self.args.baseline if self.side == "baseline" else self.args.workloads, *words]
         deadline = time.monotonic() + self.args.budget + OVERTIME_S
+        stopwatch = Stopwatch(self.folder) if words[0] == "hunt" else None
         with open(self.folder / "output.log", "ab") as log:
             process = subprocess.Popen(command, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
             while process.poll() is None:
                 if INTERRUPTED.wait(0.25):
                     raise KeyboardInterrupt
+                if stopwatch:
+                    stopwatch.poll()
                 if is_over():
                     return "invalid"
                 if time.monotonic() > deadline:
                     raise TimeoutError(f"`{words[0]}` still ran {OVERTIME_S} s after its budget; see {log.name}")
         finally:
+            if stopwatch:
+                stopwatch.stop(has_concluded=process.poll() in VERDICTS)
             process.terminate()
             try:
                 process.wait(STOP_S)

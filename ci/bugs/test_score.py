@@ -16,7 +16,7 @@ from findings import Finding, Signature, loses_commit_in_crash  # noqa: E402
 SCRIPT = Path(__file__).resolve().parents[1] / "score"
 # Logs its flags, and reports the anomalies that script.json has for its system and seed.
 STAND_IN = """#!/usr/bin/env python3
-import json, pathlib, sys
+import json, pathlib, sys, time
 here, flag = pathlib.Path(__file__).parent, lambda name: [*sys.argv, name, ""][[*sys.argv, name].index(name) + 1]
 print(*sys.argv[1:], file=open(here / "calls", "a"))
 script = json.loads((here / "script.json").read_text())
@@ -54,6 +54,12 @@ if "crash" in script:
     summary["crash"] = {"began_s": 3, "findings": [it | {"seconds": 4} for it in script["crash"]]}
 (out / "next.json").write_text(json.dumps(summary))
 (out / "next.json").rename(out / "hunt.json")
+if "diagnosis_s" in script:
+    (out / "crash/test/turn").mkdir(parents=True, exist_ok=True)
+    (out / "crash/test/turn/crash.json").touch()
+    time.sleep(script["diagnosis_s"])
+    print("  crash states: invalid", flush=True)
+    time.sleep(script.get("search_s", 0))
 sys.exit(bool(anomalies))
 """
 FOUND = {"nats 1": ["non-atomic-cas"], "nats 3": ["crash", "non-atomic-cas"]}
@@ -181,13 +187,39 @@ class RealBugs(unittest.TestCase):
             return self.run_with({"crash": [finding | {"folder": str(self.folder)}]}, *flags, row=row)[1]
 
         output = score("lost-write needs power-failure in aof")
-        self.assertIn("| 1 of 1 | 7 s |", output)
+        self.assertIn("| 1 of 1 |", output)
         self.assertIn("1 right, 0 wrong", output)
         self.assertIn("| 0 of 1 |", score("lost-write needs power-failure in aof", known="accepted"))
         self.assertIn("| 0 of 1 |", score("lost-write needs kill in aof"))
         self.assertIn("| 0 of 1 |", score("does-not-open needs power-failure in aof"))
         for log, found in [("Truncating the AOF", "| 1 of 1 |"), ("Bad file format", "| 0 of 1 |")]:
             self.assertIn(found, score("does-not-open needs torn-write in aof", row="valkey-torn-multi", log=log))
+
+    def score_crash_turn(self, script: dict[str, object], *flags: str) -> str:
+        """Scores a hunt whose crash states fail 7 s after its start, according to its own summary."""
+        (self.folder / "conda-redis-server-7.4.0").mkdir(exist_ok=True)
+        (self.folder / "conda-redis-server-7.4.0/versions.txt").write_text("redis")
+        finding = {"signature": "lost-write needs power-failure in aof", "known": None, "cause": "", "files": []}
+        script = script | {"crash": [finding | {"folder": str(self.folder)}]}
+        return str(self.run_with(script, "--only", "affected", "--seeds", "1", *flags, row="redis-waitaof")[1])
+
+    def test_crash_finding_reported_after_the_budget_does_not_count(self) -> None:
+        # The hunt resumes after 298 of its 300 seconds. Its summary lists the finding 3 s before it prints it.
+        self.score_crash_turn({}, "--budget", "299s")
+        (record,) = self.folder.rglob("reported.json")
+        record.write_text(json.dumps({"seconds": 298}))
+        output = self.score_crash_turn({"diagnosis_s": 3})
+        self.assertIn("| 0 of 1 | - |", output)
+        self.assertRegex(output, r"lost-after-power-failure after 3\d\d s")
+
+    def test_crash_finding_counts_once_it_is_printed(self) -> None:
+        # This hunt would not end within its budget.
+        self.assertIn("| 1 of 1 |", self.score_crash_turn({"diagnosis_s": 0, "search_s": 301}))
+
+    def test_crash_finding_without_a_recorded_time_does_not_count(self) -> None:
+        self.assertIn("| 1 of 1 |", self.score_crash_turn({}))
+        next(self.folder.rglob("reported.json")).unlink()
+        self.assertIn("| 0 of 1 | - |", self.score_crash_turn({}, "--report"))
 
     def test_a_crash_finding_has_a_cause_only_if_its_files_show_one(self):
         def cause(sentence, *losses):
