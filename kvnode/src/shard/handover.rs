@@ -63,11 +63,8 @@ pub(super) async fn hand_over<S: Service>(
     }
     // Get the revision from an up-to-date status rather than the local state, because a new leader may not have applied
     // everything yet.
-    Ok(Some(
-        group::own_status(service, STEP.deadline(&service.node().config))
-            .await?
-            .revision,
-    ))
+    let status = group::own_status(service, STEP.deadline(&service.node().config)).await?;
+    Ok(Some(status.revision))
 }
 
 fn is_cancelled(shard: &Shard, moving: &Move) -> bool {
@@ -170,13 +167,8 @@ impl<S: Service> Handover<'_, S> {
     }
 
     async fn send_control(&self, group: &Group, control: Control) -> Result<(), RouteError> {
-        group::control(
-            self.service,
-            group,
-            &control,
-            STEP.deadline(&self.service.node().config),
-        )
-        .await
+        let deadline = STEP.deadline(&self.service.node().config);
+        group::control(self.service, group, &control, deadline).await
     }
 }
 

@@ -164,24 +164,15 @@ async fn refresh<S: Service>(service: &Arc<S>, shard: &Shard) -> Result<(), Rout
     let first = group::status(service, shard.table.first(), deadline(service)).await?;
     let known = service.node().shard().map_or(0, |shard| shard.table.epoch);
     if let Some(first) = first.shard.filter(|first| first.table.epoch > known) {
-        group::write(
-            service,
-            Control::Install(first.table).command(),
-            deadline(service),
-        )
-        .await?;
+        let install = Control::Install(first.table).command();
+        group::write(service, install, deadline(service)).await?;
     }
     Ok(())
 }
 
 async fn edit<S: Service>(service: &Arc<S>, shard: &Shard, edit: Edit) -> Result<(), RouteError> {
-    group::control(
-        service,
-        shard.table.first(),
-        &Control::Edit(edit),
-        deadline(service),
-    )
-    .await
+    let edit = Control::Edit(edit);
+    group::control(service, shard.table.first(), &edit, deadline(service)).await
 }
 
 fn deadline<S: Service>(service: &Arc<S>) -> Instant {

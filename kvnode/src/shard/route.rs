@@ -98,7 +98,7 @@ async fn follow<S: Service>(
         };
         match result {
             Err(RouteError::Elsewhere(group)) if MARGIN.deadline(&service.node().config) < deadline => {
-                next = group
+                next = group;
             }
             result => return result,
         }
