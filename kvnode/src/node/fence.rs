@@ -83,17 +83,17 @@ impl Node {
     }
 
     /// Like [`Node::check_fence`], but a node that has just started first waits until it has compared its state with
-    /// the other groups.
+    /// the other groups. One without a log waits for its cluster to form, because it may be fenced until then.
     pub(crate) async fn admit(&self, deadline: Instant) -> Result<(), RouteError> {
-        if !self.is_verified() {
-            Box::pin(self.wait_until_verified(deadline)).await?;
+        if self.is_undecided() {
+            Box::pin(self.wait_until_decided(deadline)).await?;
         }
         self.check_fence()
     }
 
-    async fn wait_until_verified(&self, deadline: Instant) -> Result<(), RouteError> {
+    async fn wait_until_decided(&self, deadline: Instant) -> Result<(), RouteError> {
         let begun = clock::now();
-        while !self.is_verified() {
+        while self.is_undecided() {
             self.check_fence()?;
             if self.gives_up(begun, deadline) {
                 return Err(ReadError::NoLeader.into());
@@ -101,6 +101,11 @@ impl Node {
             clock::sleep(RETRY).await;
         }
         Ok(())
+    }
+
+    /// Whether the node has yet to learn if it may serve.
+    fn is_undecided(&self) -> bool {
+        !self.is_verified() || self.is_pristine()
     }
 
     pub(crate) fn is_verified(&self) -> bool {
