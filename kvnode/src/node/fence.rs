@@ -28,6 +28,8 @@ pub(super) struct Fence {
     evidence: Mutex<Option<Evidence>>,
     /// Whether the state that the node found at startup has yet to be compared with the other groups.
     is_unverified: AtomicBool,
+    /// Whether another group has called this node as a member of a group while it had no log.
+    is_expected: AtomicBool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,6 +51,7 @@ impl Fence {
             path,
             evidence: Mutex::new(evidence),
             is_unverified: AtomicBool::new(is_sharded),
+            is_expected: AtomicBool::new(false),
         })
     }
 
@@ -80,17 +83,17 @@ impl Node {
     }
 
     /// Like [`Node::check_fence`], but a node that has just started first waits until it has compared its state with
-    /// the other groups.
+    /// the other groups. One without a log waits for its cluster to form, because it may be fenced until then.
     pub(crate) async fn admit(&self, deadline: Instant) -> Result<(), RouteError> {
-        if !self.is_verified() {
-            Box::pin(self.wait_until_verified(deadline)).await?;
+        if self.is_undecided() {
+            Box::pin(self.wait_until_decided(deadline)).await?;
         }
         self.check_fence()
     }
 
-    async fn wait_until_verified(&self, deadline: Instant) -> Result<(), RouteError> {
+    async fn wait_until_decided(&self, deadline: Instant) -> Result<(), RouteError> {
         let begun = clock::now();
-        while !self.is_verified() {
+        while self.is_undecided() {
             self.check_fence()?;
             if self.gives_up(begun, deadline) {
                 return Err(ReadError::NoLeader.into());
@@ -100,6 +103,11 @@ impl Node {
         Ok(())
     }
 
+    /// Whether the node has yet to learn if it may serve.
+    fn is_undecided(&self) -> bool {
+        !self.is_verified() || self.is_pristine()
+    }
+
     pub(crate) fn is_verified(&self) -> bool {
         !self.fence.is_unverified.load(Ordering::Relaxed)
     }
@@ -107,6 +115,23 @@ impl Node {
     /// Records that this node's state has been compared with every group that can be reached.
     pub(crate) fn note_verified(&self) {
         self.fence.is_unverified.store(false, Ordering::Relaxed);
+    }
+
+    /// Records that a sharded cluster expects a group at the address of this node, which has no log. That alone is
+    /// no reason to fence it: it may be a new member of a group that works.
+    pub(crate) fn note_expected(&self) {
+        self.fence.is_expected.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_expected(&self) -> bool {
+        self.fence.is_expected.load(Ordering::Relaxed)
+    }
+
+    /// Fences this node until its cluster becomes a group again.
+    pub(crate) async fn fence_as_emptied(&self) {
+        let why = "a sharded cluster expects one of its groups at this address, but these nodes have none of its state, \
+                   so their data directories have been emptied or replaced";
+        self.raise_fence(None, why.to_owned()).await;
     }
 
     /// Fences this node for as long as its group id equals `group`. `None` stands for a node that is not sharded.
