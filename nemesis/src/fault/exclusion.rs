@@ -105,14 +105,7 @@ impl Exclusions {
 
     /// Whether `target` is sure to select the `nodes`, or a group of their kind.
     fn includes(&self, target: &Target, nodes: &Target) -> bool {
-        let count = match target {
-            Target::One | Target::Leader => 1,
-            Target::Minority => (self.nodes.saturating_sub(1) / 2).max(1),
-            Target::Majority => self.nodes / 2 + 1,
-            Target::Followers => self.nodes.saturating_sub(1),
-            Target::All => self.nodes,
-            Target::Named(named) => named.len(),
-        };
+        let count = target.count(self.nodes);
         let is_enough = match (nodes, target) {
             (Target::One, _) => true,
             (Target::Minority, _) => count > 1,

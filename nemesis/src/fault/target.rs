@@ -41,7 +41,6 @@ impl Target {
         leader: Option<&NodeId>,
         rng: &mut impl RngExt,
     ) -> Result<Vec<NodeId>, ShapeError> {
-        let majority = nodes.len() / 2 + 1;
         let mut pick = |count: usize| {
             let mut shuffled: Vec<&NodeId> = nodes.iter().collect();
             shuffled.shuffle(rng);
@@ -57,9 +56,7 @@ impl Target {
                 check_groups(std::slice::from_ref(named), nodes)?;
                 named.clone()
             }
-            Target::One => pick(1),
-            Target::Minority => pick((nodes.len() - majority.min(nodes.len())).max(1)),
-            Target::Majority => pick(majority),
+            Target::One | Target::Minority | Target::Majority => pick(self.count(nodes.len())),
             Target::All => nodes.to_vec(),
             Target::Leader => vec![leader.ok_or(ShapeError::NoLeader)?.clone()],
             Target::Followers => {
@@ -67,6 +64,18 @@ impl Target {
                 nodes.iter().filter(|node| *node != leader).cloned().collect()
             }
         })
+    }
+
+    /// How many nodes it selects in a cluster of this size.
+    pub fn count(&self, nodes: usize) -> usize {
+        match self {
+            Target::One | Target::Leader => 1,
+            Target::Minority => (nodes.saturating_sub(1) / 2).max(1),
+            Target::Majority => nodes / 2 + 1,
+            Target::Followers => nodes.saturating_sub(1),
+            Target::All => nodes,
+            Target::Named(named) => named.len(),
+        }
     }
 
     /// True if resolving it requires the current leader.

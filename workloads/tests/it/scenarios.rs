@@ -110,6 +110,7 @@ fn mistakes_are_refused_with_their_line_before_any_node_starts() {
             "no `within` or `delay`",
         ),
         (r#"{ fault = "nonsense" }"#, "unknown fault"),
+        (r#"{ fault = "wipe", at = "n1,n2" }"#, "2 of 3 disks empty"),
         (r#"{ audit = true }"#, "add `heal`"),
         (r#"{ await = "write", within = 5 }"#, "`within`"),
         (r#"{ pause = "old" }"#, "[scope]"),
@@ -197,14 +198,28 @@ fn endless_scenario_ends_with_the_load() {
             "{} --scenario mine --time-limit 2s",
             with(dir.path(), SYSTEM, &endless)
         );
-        let output = crate::program::workloads(dir.path())
-            .args(run.split(' '))
-            .output()
-            .unwrap();
-        assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
+        let out = expect(dir.path(), &run, 2);
+        assert!(out.contains("the load has ended"), "{out}");
         assert!(
             read(dir.path(), "history.jsonl").contains(r#""event":"over""#),
             "{step}"
         );
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn scenario_that_has_not_done_what_it_says_is_unknown() {
+    for (steps, reason) in [
+        (r#"{ await = "10m" }"#, "the load has ended"),
+        (
+            r#"{ arm = "before rename no-such-file" }, { await = "write" }"#,
+            "no node reached its point",
+        ),
+    ] {
+        let dir = folder();
+        let run = with(dir.path(), SYSTEM, &scenario(steps));
+        let out = expect(dir.path(), &format!("{run} --scenario mine --time-limit 4s"), 2);
+        assert!(out.contains(reason), "{out}");
     }
 }

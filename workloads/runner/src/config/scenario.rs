@@ -10,12 +10,14 @@ use ordeal_model::scenario::place;
 use super::scope::refusal;
 use super::{Settings, triggers};
 
-/// Refuses a script with a step that the cluster cannot take, and a scenario with a fault that `[scope]` excludes.
+/// Refuses a script with a step that the cluster cannot take, or that exceeds what the system promises to survive.
 pub(super) fn check(config: &Settings, cluster: &ClusterSpec) -> Result<()> {
     for script in config.families.iter().flatten().filter_map(FaultSpec::script) {
+        let mut wiped = Wiped::default();
         for (number, (step, fault)) in script.steps.iter().zip(script.faults()).enumerate() {
             let fault = fault.map(FaultSpec::from);
             let why = (fault.as_ref().and_then(|it| excluded(config, it)))
+                .or_else(|| wiped.add(config, step, fault.as_ref()))
                 .or_else(|| cluster.cannot(fault.as_ref()?))
                 .or_else(|| obstacle(config, cluster, step, fault.as_ref()));
             if let Some(why) = why {
@@ -24,6 +26,43 @@ pub(super) fn check(config: &Settings, cluster: &ClusterSpec) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The disks that a script has wiped, and that the other nodes have had no time to refill.
+#[derive(Default)]
+struct Wiped {
+    disks: usize,
+    is_healed: bool,
+}
+
+impl Wiped {
+    /// Takes the next step, with its fault in general form. Returns why that is unfair, if no replicated store could keep
+    /// its data.
+    fn add(&mut self, config: &Settings, step: &Step, fault: Option<&FaultSpec>) -> Option<String> {
+        match &step.verb {
+            Verb::Heal(_) | Verb::Restart(_) => self.is_healed = true,
+            Verb::Await(_) | Verb::Audit(_) | Verb::Read(_) if self.is_healed => self.disks = 0,
+            _ => {}
+        }
+        let Some(FaultKind::Wipe { target: general }) = fault.map(|it| &it.kind) else {
+            return None;
+        };
+        self.is_healed = false;
+        self.disks += match step.verb.fault(Target::One, &[])?.target()? {
+            Target::Named(nodes) if nodes.len() > 1 => nodes.len(),
+            _ => general.count(config.nodes),
+        };
+        // With roles, the file does not say which nodes hold the data.
+        let are_replicas = config.system.uses_disk() && config.system.deployment.roles.is_empty();
+        let is_fatal = self.disks > Target::Minority.count(config.nodes) || self.disks >= config.nodes;
+        (are_replicas && is_fatal).then(|| {
+            format!(
+                "it leaves {} of {} disks empty at once, which may hold every copy of an acknowledged write; wipe \
+                 fewer, or heal and wait between the wipes",
+                self.disks, config.nodes
+            )
+        })
+    }
 }
 
 fn excluded(config: &Settings, fault: &FaultSpec) -> Option<String> {

@@ -33,6 +33,24 @@ const RETRY: Duration = Duration::from_millis(100);
 const SHORTEST_ROUND: Duration = Duration::from_millis(1);
 const LOAD_ENDED: &str = "the load has ended; increase or omit --time-limit, or increase --extend-to";
 
+/// Whether a script has run to its end, or else the step that failed and why.
+type Ended<'s> = Result<(), (&'s Step, String)>;
+
+/// Fails for a point that the script has armed and no node has reached, unless that point or the wait for it is optional.
+fn require_points<'s>(script: &'s Script, stage: &Stage) -> Ended<'s> {
+    let may_miss = |it: &Step| it.verb == Verb::Await(Condition::Point) && it.options.optional;
+    let is_missed =
+        |it: &&Step| matches!(it.verb, Verb::Arm(_)) && !it.options.optional && !stage.reached.contains(it);
+    match script.steps.iter().find(is_missed) {
+        Some(step) if !script.steps.iter().any(may_miss) => Err((
+            step,
+            "no node reached its point; correct the point, or add `{ await = \"point\" }` to wait for it"
+                .to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Adds a required step to the history.
 fn record_step(run: &Context<'_>, script: &Script, round: u32, step: &Step, chosen: &Chosen) {
     let note = Note::Step {
@@ -69,39 +87,47 @@ impl Driver<'_> {
             self.add_step(stage.began, &turn.fault, turn.lasting),
             script.clone(),
         );
-        'rounds: for round in 1..=script.repeat {
-            executed.repeat = round;
-            let began = self.now();
-            for (number, step) in script.steps.iter().enumerate() {
-                if self.is_cut_short(&stage) {
-                    let later_rounds = script.steps.iter().filter(|_| round < script.repeat);
-                    let mut left = script.steps[number..].iter().chain(later_rounds);
-                    if let Some(step) = left.find(|it| !it.options.optional) {
-                        record_step(&self.run, script, round, step, &Err(LOAD_ENDED.to_owned()));
-                        self.say(&format!("{step} failed: {LOAD_ENDED}"));
-                    }
-                    break 'rounds;
+        let ended = self.run_rounds(&mut stage, script, &mut executed.repeat).await;
+        self.clear(&mut stage).await;
+        if let Err((step, why)) = ended.and_then(|()| require_points(script, &stage)) {
+            self.say(&format!("{step} failed: {why}"));
+            record_step(&self.run, script, executed.repeat, step, &Err(why));
+        }
+        self.end_script(turn, (place, stage.began), executed, None);
+    }
+
+    /// Takes the steps of each round, and counts the `round`.
+    async fn run_rounds<'s>(&mut self, stage: &mut Stage, script: &'s Script, round: &mut u32) -> Ended<'s> {
+        for number in 1..=script.repeat {
+            *round = number;
+            let (began, is_last) = (self.now(), number == script.repeat);
+            for (place, step) in script.steps.iter().enumerate() {
+                if self.is_cut_short(stage) {
+                    let later_rounds = script.steps.iter().filter(|_| !is_last);
+                    let mut left = script.steps[place..].iter().chain(later_rounds);
+                    // A plan may hold a recorded storm, which lasts for as long as the load does.
+                    let is_due = |it: &&Step| !it.options.optional || self.run.config.plan.is_none();
+                    return left
+                        .find(is_due)
+                        .map_or(Ok(()), |it| Err((it, LOAD_ENDED.to_owned())));
                 }
                 self.announce_extension(self.now());
-                self.watch_logs(&mut stage, &script.steps[number..]).await;
-                let chosen = self.perform(&mut stage, step).await;
-                self.measure_takeover(&mut stage, step, &chosen);
-                if !step.options.optional {
-                    record_step(&self.run, script, round, step, &chosen);
-                    if let Err(why) = chosen {
-                        self.say(&format!("{step} failed: {why}"));
-                        break 'rounds;
-                    }
+                self.watch_logs(stage, &script.steps[place..]).await;
+                let chosen = self.perform(stage, step).await;
+                self.measure_takeover(stage, step, &chosen);
+                match chosen {
+                    _ if step.options.optional => {}
+                    Ok(_) => record_step(&self.run, script, number, step, &chosen),
+                    Err(why) => return Err((step, why)),
                 }
             }
-            if round < script.repeat {
+            if !is_last {
                 // Steps that never wait would keep the load and the signals from running.
                 tokio::task::yield_now().await;
                 self.sleep_until(began + SHORTEST_ROUND).await;
             }
         }
-        self.clear(&mut stage).await;
-        self.end_script(turn, (place, stage.began), executed, None);
+        Ok(())
     }
 
     /// Undoes all that the steps have done.

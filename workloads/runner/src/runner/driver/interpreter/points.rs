@@ -93,6 +93,7 @@ impl Driver<'_> {
         };
         self.await_condition(stage, limit, || caught().is_some()).await;
         let (place, node) = caught()?;
+        stage.note_reached();
         match stage.armed.remove(place) {
             Armed {
                 step,
@@ -114,6 +115,7 @@ impl Driver<'_> {
 
     /// Lets go of the points of this name. One that has caught a node is recorded in the history.
     pub(super) async fn release(&self, stage: &mut Stage, name: &str) {
+        stage.note_reached();
         let is_meant = |own: Option<&NodeId>| name == ALL || own.is_some_and(|it| it.as_str() == name);
         for armed in Vec::from_iter(
             stage

@@ -29,6 +29,8 @@ pub(in crate::runner::driver) struct Stage {
     names: BTreeMap<NodeId, Vec<NodeId>>,
     pub(super) active: Vec<Active>,
     pub(super) armed: Vec<Armed>,
+    /// The steps whose points a node has reached.
+    pub(super) reached: Vec<Step>,
     pub(in crate::runner::driver) saves: Arc<Mutex<Saves>>,
     /// The latest action that runs in the background.
     pub(super) action: Option<Action>,
@@ -152,6 +154,15 @@ impl Stage {
             Trap::Latch(latch, _) => latch.caught().map(|it| it.node.clone()),
             Trap::Saves { .. } => self.saves.lock().caught.as_ref().map(|it| it.0.clone()),
             Trap::Event(watcher) => watcher.fired().map(|it| it.node.clone()),
+        }
+    }
+
+    /// Notes which of its armed points a node has reached.
+    pub(super) fn note_reached(&mut self) {
+        for armed in &self.armed {
+            if self.caught_by(&armed.trap).is_some() && !self.reached.contains(&armed.step) {
+                self.reached.push(armed.step.clone());
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use nemesis::fault::script::{Condition, Step, Verb};
 use nemesis::fault::{Event, Trigger};
 use nemesis::{NodeId, Span, Target};
 
-use super::{Chosen, Driver, Mark, Stage};
+use super::{Chosen, Driver, LOAD_ENDED, Mark, Stage};
 use crate::runner::policy::takeover::SHORTEST_GAP;
 
 /// How often a condition is checked.
@@ -76,7 +76,8 @@ impl Driver<'_> {
         let chosen = match condition {
             Condition::Time(Span(time)) => {
                 self.sleep_until(began + time).await;
-                return Ok(Vec::new());
+                let is_over = self.now() >= began + time || !self.stopped();
+                return is_over.then(Vec::new).ok_or_else(|| LOAD_ENDED.to_owned());
             }
             Condition::Action if self.end_action(stage).await => Some(Vec::new()),
             Condition::Action => return Err("the action has failed".to_owned()),
@@ -87,7 +88,7 @@ impl Driver<'_> {
         };
         let Some(nodes) = chosen else {
             if self.is_cut_short(stage) {
-                return Err("the load ended first".to_owned());
+                return Err(LOAD_ENDED.to_owned());
             }
             return Err(format!(
                 "it did not come in {:.1?}. If it takes longer, increase `within`",
