@@ -373,7 +373,7 @@ fn a_cluster_goes_up_serves_and_goes_down() {
         .build()
         .expect("a runtime");
     runtime.block_on(async {
-        let client = workloads::client::Client::new(Duration::from_secs(10)).expect("a client");
+        let client = ordeal_cluster::Client::new(Duration::from_secs(10)).expect("a client");
         let address = |i: usize| urls[i].parse().expect("an address");
         let (status, _) = client
             .get(address(0), "/set?key=a&value=1")

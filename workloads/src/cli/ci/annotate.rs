@@ -104,7 +104,7 @@ fn annotations(run: &Found) -> Vec<Annotation> {
             let mut lines = vec![it.effect.clone(), format!("cause: {}", it.cause)];
             lines.extend(it.code.iter().cloned());
             lines.extend(it.signature.iter().map(|it| format!("signature: {it}")));
-            lines.extend(exploration::command_line(&crash));
+            lines.extend(exploration::command_line(crash));
             let text = format!("{}\nreproduce with: workloads replay {folder}", lines.join("\n"));
             let grade = it.known.as_ref().map_or(grade, |_| Grade::KnownOnly);
             annotation(grade, format!("finding {number} in {}", crash.system), text)

@@ -76,7 +76,7 @@ impl Found {
             )
         };
         match &self.crash {
-            Some(crash) => exploration::summary(&crash),
+            Some(crash) => exploration::summary(crash),
             None => fs::read_to_string(self.path.join("summary.md")).unwrap_or_else(none),
         }
     }

@@ -286,7 +286,7 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
         cluster.nemesis.lock().inject(&fault.into(), None)
     }) {
         Err(excluded @ NemesisError::Excluded(_)) => {
-            row("?", what, &format!("not tried: {excluded}"));
+            row("?", what, format!("not tried: {excluded}"));
             Ok(None)
         }
         injected => injected.map(Some),

@@ -130,8 +130,8 @@ impl Contents {
         ];
         if let Some(crash) = &run.crash {
             written.extend([
-                ("summary.md", exploration::summary(&crash)),
-                ("junit.xml", exploration::junit(&crash)),
+                ("summary.md", exploration::summary(crash)),
+                ("junit.xml", exploration::junit(crash)),
             ]);
         }
         for (name, text) in written {
