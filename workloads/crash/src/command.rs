@@ -520,6 +520,7 @@ impl Tester for Shell<'_> {
                 symptom: Symptom::CheckFailed,
                 text: format!("the check {}", self.quote(status.clone())),
                 is_delayed: false,
+                has_exited: false,
                 request: None,
                 check: Some(CheckFailure { status, line, words }),
             }))

@@ -44,6 +44,7 @@ mod tests {
                 symptom: Symptom::DoesNotOpen,
                 text: text.to_owned(),
                 is_delayed: false,
+                has_exited: false,
                 check: None,
                 request: None,
             };

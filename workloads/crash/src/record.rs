@@ -15,7 +15,7 @@ use super::barrier::Barrier;
 use super::injection::Injection;
 use super::recording::{LIMIT, Load, Recording};
 use super::store::{CLIENTS, REFUSED, Store, Unusable};
-use super::subject::Rerun;
+use super::subject::{Rerun, with_quote};
 use super::timeline::Timeline;
 use super::workload::{Observed, Past, Step};
 
@@ -444,10 +444,11 @@ impl Recorder<'_, '_> {
         }
         std::thread::sleep(BACKGROUND);
         let writes = self.load.acknowledged.len();
+        let exit = self.store.cluster.exit().map(|(how, log)| with_quote(how, log));
         if matches!(size, Size::GrowFor(_)) {
             let mut end = Instant::now();
             // The store may simply be full. Its last states are left out, since they may have no room for further writes.
-            if let Some(failure) = self.load.failure.take() {
+            if let Some(failure) = self.load.failure.take_if(|_| exit.is_none()) {
                 let sent = &self.load.sent;
                 end = sent[sent.partition_point(|sent| *sent < started).midpoint(writes)];
                 self.load.notes.push(format!(
@@ -455,6 +456,9 @@ impl Recorder<'_, '_> {
                 ));
             }
             self.load.growth = Some(started..end);
+        }
+        if let Some(exit) = exit {
+            self.load.failure = Some(format!("after {writes} writes, {exit}"));
         }
         if reorganisations == 0 {
             self.load.notes.push(format!(

@@ -17,7 +17,7 @@ use super::names::pattern;
 use super::rounds::COUNTLESS;
 use super::scene::{Coverage, Scene};
 use super::subject::Subject;
-use super::workload::Symptom;
+use super::workload::{Symptom, Violation};
 use nemesis::os::shell::quoted;
 use ordeal_judge::{count, of_crash_state};
 use ordeal_model::{
@@ -54,7 +54,7 @@ pub struct Summary {
     pub exit_code: Option<u8>,
     /// Why it is no pass, apart from its findings.
     pub inconclusive: Option<String>,
-    /// The reason why the result is inconclusive, together with its kind.
+    /// The reasons why the result is inconclusive, each with its kind.
     reasons: Vec<Doubt>,
     pub arguments: Vec<String>,
     pub headline: String,
@@ -215,8 +215,8 @@ impl Summary {
         } = context.plan;
         let (promise, known) = (&profile.promise, &profile.known_bugs);
         let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
-        let assessment = Assessment::new(identities.clone(), doubt(context, explored));
-        let inconclusive = assessment.listed_doubts().pop();
+        let assessment = Assessment::new(identities.clone(), doubts(context, explored));
+        let inconclusive = assessment.listed_doubts().into_iter().next();
         let (verdict, headline) = match assessment.validity() {
             Validity::Valid => (
                 Verdict::Valid,
@@ -224,7 +224,7 @@ impl Summary {
             ),
             Validity::Unknown => (
                 Verdict::Unknown,
-                format!("unknown: {}", assessment.listed_doubts().concat()),
+                format!("unknown: {}", assessment.listed_doubts().join("; ")),
             ),
             Validity::Invalid => {
                 let (count, plural) = (identities.len(), if identities.len() == 1 { "" } else { "s" });
@@ -468,32 +468,50 @@ fn reaction(finding: &FailureGroup) -> Option<String> {
 }
 
 /// Why the absence of findings is not a pass.
-fn doubt(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
-    let (load, opened) = (&context.plan.timeline.recording.load, context.distinct);
-    let mut unconfirmed = explored.unconfirmed.iter();
-    Some(if let Some(failure) = &load.failure {
-        DoubtKind::CutShort.because(format!("the load ended early: {failure}"))
-    } else if explored.has_unreduced && !context.plan.interrupted.load(Relaxed) {
-        // This precedes a missed situation, which would not keep a hunt from passing.
-        DoubtKind::Unconfirmed
-            .because("the time ended before a failure was reduced to its cause; increase --budget")
-    } else if let Some(doubt) = explored.doubt.clone() {
-        DoubtKind::SituationMissed.because(doubt)
-    } else if let Some(doubt) = &context.doubt {
-        DoubtKind::CheckCannotFail.because(doubt)
-    } else if let (Some(_), [first, ..]) = (&explored.injected, &explored.unconfirmed[..]) {
-        DoubtKind::Unconfirmed.because(format!(
-            "once, but not again after the same disk error, {}",
-            first.text
-        ))
-    } else if let Some(violation) = unconfirmed.find(|violation| violation.symptom != Symptom::DoesNotOpen) {
-        DoubtKind::Unconfirmed.because(format!(
-            "once, but not again on the same state, {}",
-            violation.text
-        ))
-    } else if context.plan.interrupted.load(Relaxed) {
-        DoubtKind::Interrupted.because("the exploration was interrupted")
-    } else if let Some(why) = &explored.lacked_time {
+fn doubts(context: &Context<'_>, explored: &Explored) -> Vec<Doubt> {
+    let is_interrupted = context.plan.interrupted.load(Relaxed);
+    let mut doubts = Vec::new();
+    if let Some(failure) = &context.plan.timeline.recording.load.failure {
+        doubts.push(DoubtKind::CutShort.because(format!("the load ended early: {failure}")));
+    }
+    if explored.has_unreduced && !is_interrupted {
+        let why = "the time ended before a failure was reduced to its cause; increase --budget";
+        doubts.push(DoubtKind::Unconfirmed.because(why));
+    }
+    if let Some(why) = &explored.doubt {
+        doubts.push(DoubtKind::SituationMissed.because(why));
+    }
+    if let Some(why) = &context.doubt {
+        doubts.push(DoubtKind::CheckCannotFail.because(why));
+    }
+    doubts.extend(suspicion(explored));
+    if is_interrupted {
+        doubts.push(DoubtKind::Interrupted.because("the exploration was interrupted"));
+    }
+    // More time would not remove any of the others, and they may be why states are left.
+    if doubts.is_empty() {
+        doubts.extend(shortfall(context, explored));
+    }
+    doubts
+}
+
+/// The first failure that did not recur, and that a busy machine does not explain.
+fn suspicion(explored: &Explored) -> Option<Doubt> {
+    let is_injected = explored.injected.is_some();
+    let is_suspect = |it: &&Violation| is_injected || it.has_exited || it.symptom != Symptom::DoesNotOpen;
+    let text = &explored.unconfirmed.iter().find(is_suspect)?.text;
+    let when = if is_injected {
+        "after the same disk error"
+    } else {
+        "on the same state"
+    };
+    Some(DoubtKind::Unconfirmed.because(format!("once, but not again {when}, {text}")))
+}
+
+/// What a pass requires, and was not checked.
+fn shortfall(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
+    let opened = context.distinct;
+    Some(if let Some(why) = &explored.lacked_time {
         DoubtKind::OutOfTime.because(why)
     } else if let [first, ..] = &explored.kinds_unchecked[..] {
         let (left, all) = (explored.kinds_unchecked.len(), explored.kinds);

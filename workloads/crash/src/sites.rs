@@ -199,6 +199,7 @@ mod tests {
             symptom: Symptom::LostWrite,
             text: String::new(),
             is_delayed: false,
+            has_exited: false,
             check: None,
             request: None,
         };

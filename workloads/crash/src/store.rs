@@ -36,6 +36,7 @@ pub(super) struct Unusable {
     pub(super) why: String,
     /// Whether it was still running when the time was up.
     pub(super) timed_out: bool,
+    pub(super) has_exited: bool,
 }
 
 /// What a store recovered from one state of its disks.
@@ -63,6 +64,7 @@ impl Recovery {
             request: None,
             symptom: Symptom::DoesNotOpen,
             is_delayed: self.first.is_ok(),
+            has_exited: unusable.has_exited,
             text: format!("the store {what}: {}", unusable.why),
         };
         let first = match &self.first {
@@ -373,12 +375,14 @@ impl<'a> Store<'a> {
                 return Err(Unusable {
                     why: with_quote(how, log),
                     timed_out: false,
+                    has_exited: true,
                 });
             }
             let Some(error) = error.filter(|_| Instant::now() < deadline) else {
                 return Err(Unusable {
                     why: format!("it did not serve in time: {last}"),
                     timed_out: true,
+                    has_exited: false,
                 });
             };
             // The crash may have come before the effects of `[setup]` were durable, so run it again.
@@ -394,6 +398,7 @@ impl<'a> Store<'a> {
                 return Err(Unusable {
                     why: error,
                     timed_out: false,
+                    has_exited: false,
                 });
             }
             last = error;

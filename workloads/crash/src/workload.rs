@@ -75,6 +75,8 @@ pub(super) struct Violation {
     pub(super) text: String,
     /// Whether it showed only after the writes that follow the recovery.
     pub(super) is_delayed: bool,
+    /// Whether a single store exited by itself, which no slowness of the machine explains.
+    pub(super) has_exited: bool,
     pub(super) check: Option<CheckFailure>,
     /// The name of the request of `[exercise]` whose effect is wrong.
     pub(super) request: Option<String>,
@@ -98,6 +100,7 @@ impl Violation {
             symptom,
             text,
             is_delayed: false,
+            has_exited: false,
             check: None,
             request: None,
         }

@@ -14,6 +14,11 @@ if whole != text:
     os.ftruncate(log, len(whole))
 state: dict[str, str] = dict(map(json.loads, whole.splitlines()))
 committing = threading.Lock()
+if state and bug.startswith("aborts-once:"):
+    with open(bug.partition(":")[2], "a") as starts:
+        if starts.write("x") and starts.tell() == 25:
+            starts.flush()
+            os.abort()
 
 
 def compact() -> None:
@@ -31,6 +36,8 @@ class Handler(socketserver.StreamRequestHandler):
         return self.rfile.read(int(self.rfile.readline()[1:]) + 2)[:-2].decode()
 
     def set(self, key: str, value: str) -> None:
+        if bug == "dies-when-grown" and os.fstat(log).st_size > 300_000:
+            os.abort()
         if bug == "busy" and committing.locked():
             self.wfile.write(b"-ERR database is locked\r\n")
             return

@@ -311,6 +311,29 @@ fn server_that_gives_concurrent_writers_an_unclassified_error_is_valid() {
     assert!(!out.contains("ended early"), "{out}");
 }
 
+#[test]
+#[ignore = "needs FUSE"]
+fn server_that_dies_in_the_load_or_in_one_recovery_does_not_pass() {
+    let dir = folder();
+    let once = format!("aborts-once:{}/starts", dir.path().display());
+    for (bug, flags, reason) in [
+        (
+            "dies-when-grown",
+            "--budget 10m --enough 20",
+            "the load ended early",
+        ),
+        (
+            &once,
+            "--budget 10m --writes 16",
+            "once, but not again on the same state",
+        ),
+    ] {
+        let file = log_server(dir.path(), bug);
+        let out = expect(dir.path(), &format!("crash --system {file} --jobs 1 {flags}"), 2);
+        assert!(out.contains(reason) && out.contains("SIGABRT"), "{out}");
+    }
+}
+
 /// Replaces the file `f` safely.
 const REPLACE: &str = "echo new >t; sync t; mv t f; sync .; echo saved";
 /// Requires `f` to be whole, and to be new once the command has printed a line.
