@@ -54,6 +54,14 @@ enum Line {
 /// How every [`Line`] starts.
 const LINE_START: &[u8] = br#"{"do":""#;
 
+/// Whether `text` has a line of a journal, or is what a power failure may leave of the first.
+fn is_journal(text: &[u8]) -> bool {
+    let mut lines = text.split(|byte| *byte == b'\n');
+    let mut start = text.iter().zip(LINE_START);
+    lines.any(|line| line.starts_with(LINE_START))
+        || start.all(|(byte, expected)| byte == expected || *byte == 0)
+}
+
 /// Why a journal cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
@@ -122,12 +130,7 @@ impl Journal {
             })?;
         let mut text = Vec::new();
         file.read_to_end(&mut text).map_err(io)?;
-        // A power failure may leave zeros in place of the first line.
-        if !text
-            .iter()
-            .zip(LINE_START)
-            .all(|(byte, expected)| byte == expected || *byte == 0)
-        {
+        if !is_journal(&text) {
             return Err(JournalError::InTheWay(path.to_owned()));
         }
         let whole = text

@@ -15,12 +15,11 @@ use nemesis::{Ability, Exclusions, FaultKind, FaultSpec, NodeId};
 use ordeal_cluster::{ClusterSpec, pod_deletion};
 use ordeal_judge::SKIPPED;
 use ordeal_model::scenario::PREFIX;
-use ordeal_model::{
-    AnyWorkload, Bindings, Dependency, DriverKind, Durability, System, aimed_at_each, nearest, scenario,
-};
+use ordeal_model::{AnyWorkload, Bindings, Dependency, DriverKind, Durability, System, nearest, scenario};
 
 use super::hold::Hold;
-use super::scope::{EXCLUDED, drop_excluded, is_in_scope};
+use super::names::{at_a_node, resolve};
+use super::scope::{is_in_scope, refusal};
 use super::triggers::holds_fsyncs;
 use super::{ClusterKind, Settings};
 
@@ -46,6 +45,9 @@ pub const DEFAULT_FAULTS: &[&str] = &[
 const PARTED: usize = 3;
 /// The device that serves the simulated disks, which track what was synced.
 const FUSE: &str = "/dev/fuse";
+
+/// Why a run leaves out a fault that the user has excluded.
+const EXCLUDED: &str = "excluded by [scope] or --except";
 
 /// Something that a run does not test.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -329,36 +331,9 @@ pub fn is_fault(name: &str) -> bool {
         || pod_deletion(name).is_some()
 }
 
-/// A fault of one named node, and the node's number: `partition-n1`, `pause-n2`, `kill-n3`.
-pub(super) fn at_a_node(name: &str) -> Option<(usize, FaultSpec)> {
-    let (kind, node) = name.rsplit_once('-')?;
-    let number = node.strip_prefix('n')?.parse().ok()?;
-    Some((number, aimed_at_each(kind, &[NodeId::numbered(number)])?.pop()?))
-}
-
-/// The faults that `kill-SERVICE` and the like stand for.
-fn of_a_dependency(name: &str, dependencies: &[Dependency]) -> Option<Vec<FaultSpec>> {
-    let mut dependencies = dependencies.iter().filter(|it| !it.nodes.is_empty());
-    dependencies
-        .find_map(|it| aimed_at_each(name.strip_suffix(it.name.as_str())?.strip_suffix('-')?, &it.nodes))
-}
-
 /// Whether the file of `system` makes `name` a fault.
 pub fn is_fault_of(system: &System, name: &str) -> bool {
     system.deployment.faults_named(name, MAX_NODES).is_some()
-}
-
-/// The faults of a family's `name`, which the system file may define.
-pub(super) fn resolve(
-    name: &str,
-    system: &System,
-    nodes: usize,
-    dependencies: &[Dependency],
-) -> Option<Vec<FaultSpec>> {
-    (system.deployment.faults_named(name, nodes))
-        .or_else(|| specs_named(name))
-        .or_else(|| of_a_dependency(name, dependencies))
-        .or_else(|| pod_deletion(name))
 }
 
 /// Resolves the names given to `--nemesis`. Returns a family of faults for each name, the maximum number of concurrent
@@ -444,6 +419,30 @@ pub(super) fn families(
         families.retain(|family| !family.is_empty());
     }
     Ok((families, at_once, left_out))
+}
+
+/// Removes the excluded faults from the `families` that `name` stands for, and returns a note for each. Fails if none
+/// is left.
+fn drop_excluded(
+    name: &str,
+    families: &mut Vec<Vec<FaultSpec>>,
+    exclusions: &Exclusions,
+) -> Result<Vec<LeftOut>> {
+    let mut dropped = Vec::new();
+    for family in families.iter_mut() {
+        dropped.extend(family.extract_if(.., |fault| !exclusions.permit(fault)));
+    }
+    families.retain(|family| !family.is_empty());
+    if let Some(rule) = dropped.first().and_then(|fault| exclusions.rule(fault))
+        && families.is_empty()
+    {
+        bail!(refusal(name, rule));
+    }
+    let note = |fault: FaultSpec| LeftOut::Fault {
+        name: fault.to_string(),
+        why: EXCLUDED.to_owned(),
+    };
+    Ok(dropped.into_iter().map(note).collect())
 }
 
 #[cfg(test)]

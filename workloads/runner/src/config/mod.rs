@@ -6,6 +6,7 @@ mod faults;
 mod fit;
 pub(crate) mod hold;
 mod load;
+mod names;
 mod omitted;
 mod scenario;
 pub(crate) mod schedule;

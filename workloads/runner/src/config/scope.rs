@@ -6,11 +6,8 @@ use nemesis::plan::FAULT_NAMES;
 use nemesis::{Exclusions, FaultSpec};
 use ordeal_model::{AnyWorkload, Dependency, System, nearest};
 
-use super::faults::{LeftOut, at_a_node, resolve};
 use super::hold::Hold;
-
-/// Why a run leaves out a fault that the user has excluded.
-pub(super) const EXCLUDED: &str = "excluded by [scope] or --except";
+use super::names::{at_a_node, resolve};
 
 fn faults_named(name: &str, system: &System, dependencies: &[Dependency]) -> Option<Vec<FaultSpec>> {
     resolve(name, system, MAX_NODES, dependencies).or_else(|| at_a_node(name).map(|(_, fault)| vec![fault]))
@@ -62,30 +59,6 @@ pub fn promises_recovery(system: &System, nodes: usize, fault: &FaultSpec) -> bo
     let mut faults = Hold::of(fault).map_or(Vec::new(), |hold| hold.companions());
     faults.extend(fault.scripted());
     faults.iter().chain([fault]).all(|it| unpromised.permit(it))
-}
-
-/// Removes the excluded faults from the `families` that `name` stands for, and returns a note for each. Fails if none
-/// is left.
-pub(super) fn drop_excluded(
-    name: &str,
-    families: &mut Vec<Vec<FaultSpec>>,
-    exclusions: &Exclusions,
-) -> Result<Vec<LeftOut>> {
-    let mut dropped = Vec::new();
-    for family in families.iter_mut() {
-        dropped.extend(family.extract_if(.., |fault| !exclusions.permit(fault)));
-    }
-    families.retain(|family| !family.is_empty());
-    if let Some(rule) = dropped.first().and_then(|fault| exclusions.rule(fault))
-        && families.is_empty()
-    {
-        bail!(refusal(name, rule));
-    }
-    let note = |fault: FaultSpec| LeftOut::Fault {
-        name: fault.to_string(),
-        why: EXCLUDED.to_owned(),
-    };
-    Ok(dropped.into_iter().map(note).collect())
 }
 
 /// The message for a `fault` that the user has both asked for and excluded under the name `rule`.

@@ -114,12 +114,12 @@ fn every_released_run_migrates_without_losing_a_flag() {
             migrated.save(run).expect("saved");
             let words = RunSpec::open(run).expect(name).arguments();
             assert_eq!(words, migrated.arguments(), "{name}");
-            let flags = old["arguments"]
-                .as_array()
-                .expect(name)
-                .iter()
-                .filter_map(toml::Value::as_str);
-            for flag in flags.filter(|word| word.starts_with("--")) {
+            // Version 2 has the flags only in its command line.
+            let flags: Vec<&str> = match old.get("arguments").and_then(toml::Value::as_array) {
+                Some(words) => words.iter().filter_map(toml::Value::as_str).collect(),
+                None => old["again"].as_str().expect(name).split(' ').collect(),
+            };
+            for flag in flags.into_iter().filter(|word| word.starts_with("--")) {
                 assert!(words.iter().any(|word| word == flag), "{name} has lost {flag}");
             }
             runs += 1;
