@@ -12,18 +12,20 @@ use rayon::prelude::*;
 
 use crate::broker;
 use crate::explain::{self, EXPLAINING};
-use crate::history::{History, Subhistories, Value};
+use crate::history::{History, OpId, Subhistories, Value};
 use crate::model::shapes::refuse_other_shapes;
 use crate::model::{
     CheckError, General, Model, ModelFailure, Registers, WithDomain, caught, choose_init, model_of,
     model_settings, with_domain, words_of,
 };
-use crate::search::{Budget, Compile, Exhausted, Finding, Room, search_one};
+use crate::search::{Budget, Compile, Exhausted, Finding, Lead, Room, search_one};
 use crate::transactions;
-use crate::verdict::{Analysis, CheckOptions, Limit, ModelName, Stand, Verdict, Violations, Witness};
+use crate::verdict::{
+    Analysis, CheckOptions, Explain, Limit, ModelName, Stand, Verdict, Violations, Witness,
+};
 
 pub use durable::{durable, keys_with_losses};
-pub use evidence::untested;
+pub use evidence::{Untested, untested};
 
 /// Decides whether a history is linearizable.
 ///
@@ -53,6 +55,75 @@ pub fn check_key_first(
     Ok(analysis)
 }
 
+/// Minimizes and explains the counterexample of a check with [`Explain::Later`], whose other `options` these are. Does
+/// nothing to any other result.
+///
+/// # Errors
+/// As [`check`].
+pub fn explain_later(
+    history: &History,
+    options: &CheckOptions,
+    analysis: &mut Analysis,
+) -> Result<(), CheckError> {
+    let Verdict::Illegal(found) = &mut analysis.verdict else {
+        return Ok(());
+    };
+    let Some(stuck) = explain::postponed(found) else {
+        return Ok(());
+    };
+    let model = model_of(history, options)?;
+    let options = CheckOptions {
+        init: Some(analysis.init.clone()),
+        ..options.clone()
+    };
+    let left = options.time_limit.map(|all| all.saturating_sub(analysis.elapsed));
+    let budget = Budget::new(left, options.memory_limit).at_most(EXPLAINING);
+    let explanation = Explanation {
+        history,
+        stuck,
+        budget: &budget,
+    };
+    **found = with_domain(history, &model_settings(history, &options, model), explanation)
+        .map_err(|problem| CheckError::Init { model, problem })?;
+    analysis.elapsed += budget.elapsed();
+    Ok(())
+}
+
+/// A pending explanation of why the search was stuck at an operation.
+struct Explanation<'a> {
+    history: &'a History,
+    stuck: OpId,
+    budget: &'a Budget,
+}
+
+impl WithDomain for Explanation<'_> {
+    type Output = crate::verdict::Counterexample;
+
+    fn registers(self, domain: &Registers) -> Self::Output {
+        let Explanation {
+            history,
+            stuck,
+            budget,
+        } = self;
+        let subhistories = Subhistories::by_key(history);
+        let key = history.operation(stuck).key_word();
+        let at = (0..subhistories.len()).find(|&at| subhistories.key(at) == key);
+        let moments = subhistories.moments(history, at.expect("every key has a subhistory"));
+        explain::explain(
+            history,
+            domain,
+            &moments,
+            &Lead::Stuck(stuck),
+            Explain::Minimal,
+            budget,
+        )
+    }
+
+    fn general<M: Model>(self, _: &General<M>, _: bool) -> Self::Output {
+        unreachable!("only the explanation of registers is postponed")
+    }
+}
+
 fn check_as(
     history: &History,
     model: ModelName,
@@ -76,7 +147,8 @@ fn check_as(
         let question = Question {
             history,
             options,
-            budget: &Budget::new(options.time_limit, options.memory_limit),
+            budget: &Budget::new(options.time_limit, options.memory_limit)
+                .with_stall_limit(options.stall_limit),
             first: key,
         };
         with_domain(history, &model_settings(history, options, model), question)
@@ -93,10 +165,17 @@ pub(crate) fn with_each_init(
     check: impl Fn(&CheckOptions) -> Result<Analysis, CheckError>,
 ) -> Result<Analysis, CheckError> {
     let started = Instant::now();
+    let init = choose_init(history, options, model);
+    // The choice between two initial values needs both counterexamples.
+    let explain = match options.explain {
+        Explain::Later if init.alternative.is_some() || !model.is_register() => Explain::Minimal,
+        other => other,
+    };
     let with = |init, time_limit| {
         check(&CheckOptions {
             init: Some(init),
             time_limit,
+            explain,
             ..options.clone()
         })
     };
@@ -105,7 +184,6 @@ pub(crate) fn with_each_init(
         Verdict::Unknown(_) => (1, 0),
         Verdict::Linearizable(_) => (2, 0),
     };
-    let init = choose_init(history, options, model);
     let mut best = with(init.value, options.time_limit)?;
     if let Some(alternative) = init.alternative
         && !matches!(best.verdict, Verdict::Linearizable(_))
@@ -357,6 +435,17 @@ pub(crate) fn search_limit(options: &CheckOptions, budget: &Budget, held: u64, s
 
 pub(crate) fn limit_of(limit: Exhausted, options: &CheckOptions, budget: &Budget, stand: Stand) -> Limit {
     match limit {
+        Exhausted::Time if let Some(limit) = budget.stalled_for() => {
+            let key = stand.key.map(|key| format!(" on key {key}")).unwrap_or_default();
+            let why = format!(
+                "the search made no progress for {} s, which is its limit: {} of {} completed operations{key} \
+                 linearized; give --time-limit to search for longer",
+                limit.as_secs_f64(),
+                stand.explained,
+                stand.of
+            );
+            Limit::GivenUp { why }
+        }
         Exhausted::Time => Limit::Time {
             allowed: options.time_limit.unwrap_or_default(),
             stand,

@@ -75,7 +75,9 @@ pub mod transactions;
 mod verdict;
 
 pub use broker::log::RETENTION;
-pub use check::{check, check_key_first, check_model, durable, keys_with_losses, untested};
+pub use check::{
+    Untested, check, check_key_first, check_model, durable, explain_later, keys_with_losses, untested,
+};
 pub use convergence::{Convergence, check_convergence};
 pub use explain::timeline;
 pub use measure::{
@@ -85,11 +87,12 @@ pub use measure::{
 pub use minimize::minimize;
 pub use model::eventual::Eventual;
 pub use model::infer::{CheckError, model_of};
+pub use model::init::unfounded_init;
 pub use model::scan::{DELETE_RESULTS, SCANS, is_continuation};
 pub use model::shapes::refuse_other_shapes;
 pub use monitor::{Monitor, Status};
 pub use proof::{ClaimError, Fault, Proof, ProofError, Required, verify};
-pub use read::{Omissions, ReadOptions, Renames, Tuples, ignored_argument, open_input};
+pub use read::{Omissions, ReadOptions, Renames, Tuples, open_input, splits};
 pub use search::report_progress;
 pub use sequential::sequential;
 pub use transactions::visibility::check_visibility;

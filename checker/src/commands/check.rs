@@ -1,6 +1,6 @@
 //! The `checker check` command.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -9,9 +9,9 @@ use checker::broker::{self, BrokerAnalysis};
 use checker::history::{Header, History, HistoryError, RunParts};
 use checker::transactions::ConsistencyModel;
 use checker::{
-    Analysis, Audit, CheckError, CheckOptions, Limit, ModelName, Monitor, Stale, StaleLimits, Validity,
-    Verdict, Violations, check, check_convergence, check_visibility, comments, model_of, pn_counter,
-    refuse_other_shapes, set_full, stale_bound, subkeys, unique_ids, untested,
+    Analysis, Audit, CheckError, CheckOptions, Explain, Limit, ModelName, Monitor, Stale, StaleLimits,
+    Validity, Verdict, Violations, check, check_convergence, check_visibility, comments, explain_later,
+    model_of, pn_counter, refuse_other_shapes, set_full, stale_bound, subkeys, unique_ids, untested,
 };
 use clap::Args;
 use serde::Serialize;
@@ -115,7 +115,8 @@ impl Check {
     pub(crate) fn run(&self) -> Result<u8, String> {
         self.fit()?;
         if !self.quiet {
-            checker::report_progress(|line| complain(line));
+            let seconds = if io::stderr().is_terminal() { 1 } else { 10 };
+            checker::report_progress(seconds, |line| complain(line));
         }
         if let Some(output) = &self.output {
             self.files
@@ -147,8 +148,8 @@ impl Check {
             let check = AssertUnwindSafe(|| self.check_files(files, &options, &mut parts));
             held.push((files[0], panic::catch_unwind(check)));
             if at + 1 == count && parts.are_of_one_run() {
-                return Err("these files look like parts of one run; use --merge to check them as one history, or else \
-                            check each with a command of its own".to_owned());
+                return Err("these files look like parts of one run; if their clients used the same data, use --merge to \
+                            check them as one history, or else check each with a command of its own".to_owned());
             }
             if at + 1 == count || !parts.may_be_of_one_run() {
                 for (file, checked) in held.drain(..) {
@@ -274,7 +275,7 @@ impl Check {
             if let (Validity::True, Some(why)) =
                 (analysis.verdict.valid(), untested(&history, &of_program, false))
             {
-                analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why: why.to_owned() });
+                analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why: why.to_string() });
             }
             return Ok(Report::of(CheckResult::Operations(analysis)));
         }
@@ -313,9 +314,19 @@ impl Check {
             return Ok(Report::of(CheckResult::Operations(analysis)));
         }
         let mut report = Report::of(checked);
-        if let CheckResult::Operations(analysis) = &report.checked
+        if let CheckResult::Operations(analysis) = &mut report.checked
             && analysis.question == checker::Asked::Linearizable
         {
+            // The verdicts of several files may be held back, and must stay in order.
+            let is_alone = self.merge || self.files.len() == 1;
+            if is_alone && !self.json && analysis.verdict.valid() == Validity::False {
+                // If this fails, it is repeated after the explanation, and reported then.
+                let line = verdict_line(&mut io::stdout(), files[0], Validity::False, analysis, false);
+                report.has_verdict_line = line.is_ok();
+            }
+            if !self.quiet || self.json || self.output.is_some() {
+                explain_later(&history, options, analysis).map_err(|error| error.to_string())?;
+            }
             report
                 .warnings
                 .extend(hints::if_valid(&history, options, analysis).map(str::to_owned));
@@ -360,6 +371,7 @@ impl Check {
         let fits = self.assumptions.rules.fit(model);
         fits.map_err(|problem| format!("{}: {problem}", file.display()))?;
         Ok(Report {
+            has_verdict_line: false,
             warnings: Vec::new(),
             hints: hints::if_streamed(&analysis).into_iter().collect(),
             checked: CheckResult::Operations(analysis),
@@ -484,6 +496,10 @@ impl Check {
                     checker::transactions::check(history, model, &options.transactions_of(history));
                 analysis.map(CheckResult::Transactions).map_err(CheckError::from)
             }
+            Asked::Linearizable if model.is_register() && options.explain == Explain::Minimal => {
+                options.explain = Explain::Later;
+                check(history, options).map(CheckResult::Operations)
+            }
             other => other.check(history, options).map(CheckResult::Operations),
         };
         match checked.map_err(|error| error.to_string())? {
@@ -496,7 +512,9 @@ impl Check {
     fn tell(&self, file: &Path, report: &Report) -> io::Result<()> {
         let checked = &report.checked;
         let mut out = io::stdout().lock();
-        verdict_line(&mut out, file, checked.valid(), checked, self.json)?;
+        if !report.has_verdict_line {
+            verdict_line(&mut out, file, checked.valid(), checked, self.json)?;
+        }
         out.flush()?;
         report.warnings.iter().for_each(|warning| warn(file, warning));
         match checked {
@@ -572,6 +590,8 @@ impl Results {
 /// A result with its warnings and hints.
 struct Report {
     checked: CheckResult,
+    /// Whether the verdict was printed before the counterexample was minimized.
+    has_verdict_line: bool,
     warnings: Vec<String>,
     hints: Vec<String>,
 }
@@ -580,6 +600,7 @@ impl Report {
     fn of(checked: CheckResult) -> Report {
         Report {
             checked,
+            has_verdict_line: false,
             warnings: Vec::new(),
             hints: Vec::new(),
         }

@@ -13,6 +13,8 @@ use super::measures::Question;
 pub(crate) enum Choice {
     Model(ModelName),
     UnorderedQueue,
+    /// Maelstrom's `lin-kv`, whose keys start missing.
+    LinKv,
     Checker(Question),
 }
 
@@ -27,6 +29,7 @@ impl FromStr for Choice {
             .unwrap_or(name);
         Ok(match name {
             "unordered-queue" => Choice::UnorderedQueue,
+            "lin-kv" => Choice::LinKv,
             "set-full" | "g-set" | "broadcast" => Choice::Checker(Question::SetFull),
             "g-counter" | "pn-counter" => Choice::Checker(Question::PnCounter),
             "unique-ids" => Choice::Checker(Question::UniqueIds),
@@ -44,6 +47,7 @@ impl Choice {
         match self {
             Choice::Model(model) => Some(model),
             Choice::UnorderedQueue => Some(ModelName::Queue),
+            Choice::LinKv => Some(ModelName::Kv),
             Choice::Checker(_) => None,
         }
     }
@@ -52,6 +56,7 @@ impl Choice {
     pub(crate) fn online(self) -> Result<ModelName, String> {
         match self {
             Choice::Model(model) => Ok(model),
+            Choice::LinKv => Ok(ModelName::Kv),
             _ => {
                 Err("this --model needs a complete history; use `checker check` without --stream".to_owned())
             }

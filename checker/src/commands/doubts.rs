@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
-use checker::history::{Form, History, Meaning, unclear_replies, with_numbers, with_replies};
-use checker::{CheckOptions, Explain, Validity, Violations, ignored_argument, untested};
+use checker::history::{
+    Form, History, Meaning, Split, Unclear, Value, unclear_replies, with_numbers, with_replies,
+};
+use checker::{
+    CheckOptions, Explain, ModelName, Untested, Validity, Violations, model_of, unfounded_init, untested,
+};
+use itertools::Itertools;
 
 use super::replies::{flag, has_registers, meaning_in};
 
@@ -43,35 +48,61 @@ impl Checked<'_> {
     /// Why the verdict does not stand, if it does not. With `is_literal`, no other reading is tried.
     pub(super) fn doubt(&self, is_literal: bool) -> Option<String> {
         let is_run = self.history.header().seed.is_some();
-        let other_reading = || match self.verdict {
+        let other_reading = match self.verdict {
             _ if is_literal || is_run => None,
             Validity::True => self.responses(),
             Validity::False => self
                 .pairs()
                 .or_else(|| self.types())
                 .or_else(|| self.responses())
-                .or_else(|| self.arguments()),
+                .or_else(|| self.fields()),
             Validity::Unknown => None,
         };
-        let doubt = other_reading().map(|doubt| format!("{doubt}, or else use --literal-responses"));
-        doubt.or_else(|| self.untested())
+        if self.verdict != Validity::True {
+            return other_reading;
+        }
+        other_reading
+            .or_else(|| self.untested())
+            .or_else(|| self.initial_value())
     }
 
-    /// Knossos and elle-cli, which need a model, pass a history that tested nothing. Their histories keep that verdict
-    /// if a model is given.
     fn untested(&self) -> Option<String> {
-        (self.verdict == Validity::True).then_some(())?;
         let why = untested(self.history, self.options, self.is_timed)?;
-        if self.options.model.is_some() && self.history.dialect() != Form::Ordeal {
+        if self.has_published_pass(why) {
             super::inform(format_args!("warning: {}", super::about(self.history, why)));
             return None;
         }
-        Some(why.to_owned())
+        Some(why.to_string())
+    }
+
+    /// Whether Knossos or elle-cli has published a history like this one as valid: a single `cas-register` on which no
+    /// operation succeeded, a `counter` that was never read, or a `bank` that was only read. Those keep their verdict if
+    /// their model is given.
+    fn has_published_pass(&self, why: Untested) -> bool {
+        let is_like_theirs = match self.options.model {
+            Some(ModelName::CasRegister) => why == Untested::NoSuccess,
+            Some(ModelName::Counter) => why == Untested::NoRead,
+            Some(ModelName::Bank) => {
+                why == Untested::NoReadAfterWrite && self.history.operations().all(|op| op.f() == "read")
+            }
+            _ => false,
+        };
+        let is_plain = |op: checker::history::Operation<'_>| op.key().is_none() && op.error().is_none();
+        is_like_theirs && self.history.dialect() != Form::Ordeal && self.history.operations().all(is_plain)
+    }
+
+    /// The options of a recheck.
+    fn brief(&self) -> CheckOptions {
+        brief(self.options, self.elapsed, Duration::from_secs(10))
     }
 
     /// What `other` is, unless it has the same verdict. A recheck that reaches its limit does not confirm the verdict.
     fn differs(&self, other: &History) -> Option<&'static str> {
-        match (self.recheck)(other, &brief(self.options, self.elapsed, Duration::from_secs(10)))? {
+        self.differs_with(other, &self.brief())
+    }
+
+    fn differs_with(&self, other: &History, options: &CheckOptions) -> Option<&'static str> {
+        match (self.recheck)(other, options)? {
             same if same == self.verdict => None,
             Validity::True => Some("is valid"),
             Validity::False => Some("is invalid"),
@@ -79,12 +110,47 @@ impl Checked<'_> {
         }
     }
 
-    fn arguments(&self) -> Option<String> {
-        let field = ignored_argument(self.history)?;
+    fn initial_value(&self) -> Option<String> {
+        let model = model_of(self.history, self.options).ok()?;
+        let init = unfounded_init(self.history, self.options, model)?.json_text();
+        let missing = CheckOptions {
+            init: Some(Value::Nil),
+            ..self.brief()
+        };
+        let is = self.differs_with(self.history, &missing)?;
         Some(format!(
-            "the history is invalid without the field `{field}`, which the checker does not understand; if it selects \
-             the data, make it a part of `key`, and if it makes a write conditional, record a cas"
+            "the history is valid if keys start as {init}, but {is} if they start missing; say which with --init \
+             '{init}' or --init nil"
         ))
+    }
+
+    fn fields(&self) -> Option<String> {
+        self.history.header().model.is_none().then_some(())?;
+        let splits = checker::splits(self.history);
+        let split = splits.iter().find(|split| self.is_valid_in_parts(split))?;
+        let fields = split.fields.iter().map(|it| format!("`{it}`")).join(" and ");
+        Some(format!(
+            "the history is valid when split by {fields}, which the checker ignores; if that selects the data, make \
+             it a part of `key`; if it makes a write conditional, record a cas; if it is only a label, remove it"
+        ))
+    }
+
+    /// Whether no part is invalid, and some part is valid and tested something.
+    fn is_valid_in_parts(&self, split: &Split) -> bool {
+        let options = CheckOptions {
+            model: model_of(self.history, self.options).ok(),
+            ..self.brief()
+        };
+        let mut is_tested = false;
+        for part in split.parts(self.history) {
+            let Ok(part) = part else { return false };
+            match (self.recheck)(&part, &options) {
+                Some(Validity::False) => return false,
+                Some(Validity::True) => is_tested |= untested(&part, &options, self.is_timed).is_none(),
+                Some(Validity::Unknown) | None => {}
+            }
+        }
+        is_tested
     }
 
     fn pairs(&self) -> Option<String> {
@@ -101,7 +167,7 @@ impl Checked<'_> {
             let is = self.differs(&other)?;
             Some(format!(
                 "the history {is} if strings such as \"{number}\" (line {line}) equal the numbers, such as {number}; \
-                 record each value with one type"
+                 record each value with one type and one spelling"
             ))
         })
     }
@@ -110,37 +176,43 @@ impl Checked<'_> {
         let history = Some(self.history).filter(|it| it.header().model.is_none())?;
         let mut unclear = unclear_replies(history, self.verdict == Validity::True);
         // In the other formats, --cas-fail decides about a failure without an error.
-        unclear.retain(|(_, text)| !text.is_empty() || history.dialect() == Form::Ordeal);
+        unclear.retain(|it| !it.text.is_empty() || history.dialect() == Form::Ordeal);
         if !unclear.is_empty() && !has_registers(history, self.options) {
-            unclear.retain(|(meaning, _)| matches!(meaning, Meaning::Indeterminate | Meaning::NoEffect));
+            unclear.retain(|it| matches!(it.meaning, Meaning::Indeterminate | Meaning::NoEffect));
         }
         unclear.truncate(TOGETHER);
         let together = Some(&unclear[..]).filter(|all| all.len() > 1);
-        unclear
-            .chunks(1)
-            .take(ALONE)
-            .chain(together)
-            .find_map(|meanings| {
-                let other = with_replies(history.clone(), true, |operation, reply| {
-                    meaning_in(meanings, operation, reply)
-                });
-                let is = self.differs(&other.ok()?.0)?;
-                let flags = Vec::from_iter(
-                    meanings
-                        .iter()
-                        .map(|(meaning, text)| format!("{} '{text}'", flag(*meaning))),
-                );
-                let condition = match meanings {
-                    [(meaning, text)] if text.is_empty() => {
-                        format!("a failure without an error means that {}", meaning.in_words())
-                    }
-                    [(meaning, _)] => format!("this response means that {}", meaning.in_words()),
-                    _ => "these responses have these meanings".to_owned(),
-                };
-                Some(format!(
-                    "the history {is} with {}; use that if {condition}",
-                    flags.join(" ")
-                ))
-            })
+        unclear.chunks(1).take(ALONE).chain(together).find_map(|unclear| {
+            let meanings = Vec::from_iter(unclear.iter().map(|it| (it.meaning, it.text.clone())));
+            let other = with_replies(history.clone(), true, |operation, reply| {
+                meaning_in(&meanings, operation, reply)
+            });
+            let is = self.differs(&other.ok()?.0)?;
+            Some(format!("the history {is} with {}", advice(unclear)))
+        })
+    }
+}
+
+/// Names the flags that give responses their other meaning, and those that confirm the meaning they were checked with.
+/// Each concerns only its own response, so that following the advice hides no other.
+fn advice(unclear: &[Unclear]) -> String {
+    let given = |meaning, it: &Unclear| format!("{} '{}'", flag(meaning), it.text);
+    let flags = unclear.iter().map(|it| given(it.meaning, it)).join(" ");
+    let condition = match unclear {
+        [one] if one.text.is_empty() => {
+            format!("a failure without an error means that {}", one.meaning.in_words())
+        }
+        [one] => format!("this response means that {}", one.meaning.in_words()),
+        _ => "these responses have these meanings".to_owned(),
+    };
+    let confirming = unclear
+        .iter()
+        .filter_map(|it| Some(given(it.checked_as?, it)))
+        .join(" ");
+    match confirming.is_empty() {
+        true => format!("{flags}; use that if {condition}, or else remove it from the file"),
+        false => {
+            format!("{flags}; use that if {condition}, or {confirming} if it says nothing about the key")
+        }
     }
 }

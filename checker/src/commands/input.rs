@@ -81,7 +81,7 @@ impl Reading {
             let ((mut from, name), mut text) = (open_input(file)?, Vec::new());
             from.read_to_end(&mut text)
                 .map_err(|error| Unread::Refused(format!("{name}: {error}")))?;
-            if self.rules == ImportRules::Current {
+            if self.rules >= ImportRules::Release07 {
                 let mut omissions = std::mem::take(&mut options.omissions);
                 omissions.survey_file(&text, &options);
                 options.omissions = omissions;
@@ -213,6 +213,9 @@ impl Assumptions {
         self.fit(&history)?;
         if self.rules.model == Some(Choice::UnorderedQueue) {
             history.declare("queue", "bag".into());
+        }
+        if self.rules.model == Some(Choice::LinKv) {
+            history.start_missing();
         }
         let promise = self.promise.map(|promise| promise.to_string().into());
         let brokers = [

@@ -9,7 +9,8 @@ use clap::Args;
 /// Limits of a search. Reaching one makes the verdict unknown.
 #[derive(Debug, Args)]
 pub(crate) struct Limits {
-    /// Stop with the verdict unknown after this long (30, 30s, 500ms, 1m30s).
+    /// Stop with the verdict unknown after this long (30, 30s, 500ms, 1m30s). Default: when a search has made no
+    /// progress for 60s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) time_limit: Option<Duration>,
     /// Stop with the verdict unknown when the history, or the search, takes this much memory (512M, 2G).
@@ -26,6 +27,7 @@ impl Limits {
     pub(crate) fn of(&self, options: CheckOptions) -> CheckOptions {
         CheckOptions {
             time_limit: self.time_limit,
+            stall_limit: self.time_limit.is_none().then_some(STALL),
             memory_limit: self.memory_limit,
             threads: self.threads.map(usize::from),
             ..options
@@ -38,6 +40,8 @@ impl Limits {
     }
 }
 
+/// How long a search may go without progress if no time limit is given.
+const STALL: Duration = Duration::from_secs(60);
 /// The default time limit for sequential consistency, which is impractically slow to check on some histories.
 const SEQUENTIAL: Duration = Duration::from_secs(60);
 

@@ -1,6 +1,6 @@
 //! Command-line arguments that say what the responses in an imported history mean.
 
-use checker::history::{History, Meaning, Operation, Outcome, Value, with_replies};
+use checker::history::{History, Meaning, Operation, Outages, Outcome, Value, with_replies};
 use checker::{CasFail, CheckOptions, ModelName, model_of};
 use clap::Args;
 
@@ -25,7 +25,8 @@ pub(crate) struct Replies {
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     no_effect_error: Vec<String>,
     /// Take each imported operation as it was recorded, apart from the flags above. Responses such as
-    /// key-does-not-exist are not interpreted, and unclear ones do not make the verdict unknown.
+    /// key-does-not-exist are not interpreted, and unclear ones do not make the verdict unknown. This can
+    /// hide a lost key.
     #[arg(long)]
     pub(super) literal_responses: bool,
 }
@@ -89,23 +90,20 @@ impl Replies {
         let starts_empty = (options.init.iter().chain(&history.header().init))
             .next()
             .is_none_or(Value::is_nil);
+        let outages = Outages::of(&history);
         let meaning_of = |operation: Operation<'_>, reply: &str| {
             let is_noop = options.cas_fail == Some(CasFail::Noop)
                 && operation.outcome() != Outcome::Ok
                 && matches!(operation.f(), "cas" | "compare-and-set");
             let certain =
                 || Meaning::certain(operation, reply).filter(|it| starts_empty || *it == Meaning::Mismatch);
-            meaning_in(&given, operation, reply).or_else(|| certain().filter(|_| is_automatic && !is_noop))
+            let applies = || is_automatic && !is_noop && !outages.explain(operation, reply);
+            meaning_in(&given, operation, reply).or_else(|| certain().filter(|_| applies()))
         };
         let (history, notes) =
             with_replies(history, is_given, meaning_of).map_err(|error| error.to_string())?;
-        let advice = if is_given {
-            ""
-        } else {
-            "; --literal-responses turns this off"
-        };
         for note in notes {
-            inform(format_args!("warning: {}{advice}", about(&history, note)));
+            inform(format_args!("warning: {}", about(&history, note)));
         }
         Ok(history)
     }

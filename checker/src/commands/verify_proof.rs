@@ -40,6 +40,7 @@ fn import_rules(results: &str) -> ImportRules {
     match first.ok().and_then(|line| line.import_rules) {
         None => ImportRules::Release05,
         Some(1) => ImportRules::Release06,
+        Some(2) => ImportRules::Release07,
         Some(_) => ImportRules::Current,
     }
 }

@@ -41,8 +41,13 @@ pub(crate) fn explain<D: Compile>(
     how: Explain,
     budget: &Budget,
 ) -> Counterexample {
-    let counterexample = caught(|| match how {
-        Explain::Nothing => unexplained(history, domain, moments),
+    let counterexample = caught(|| match (how, lead) {
+        (Explain::Nothing, _) => unexplained(history, domain, moments),
+        (Explain::Later, &Lead::Stuck(op)) => Counterexample {
+            sentence: String::new(),
+            operations: vec![show(history, domain, op, false)],
+            ..unexplained(history, domain, moments)
+        },
         _ => {
             let core = find_core(history, domain, moments, lead, how, budget);
             describe(history, domain, moments, &core.operations, core.minimal)
@@ -55,6 +60,15 @@ pub(crate) fn explain<D: Compile>(
     })
 }
 
+/// The operation at which the search was stuck, if [`Explain::Later`] left the counterexample to be explained.
+pub(crate) fn postponed(found: &Counterexample) -> Option<OpId> {
+    found
+        .operations
+        .first()
+        .filter(|_| found.sentence.is_empty())
+        .map(|it| it.id)
+}
+
 /// The operations that contradict each other, reduced as far as `how` demands.
 fn find_core<D: Compile>(
     history: &History,
@@ -64,7 +78,7 @@ fn find_core<D: Compile>(
     how: Explain,
     budget: &Budget,
 ) -> Core {
-    let is_minimal = how == Explain::Minimal;
+    let is_minimal = how != Explain::Prefix;
     let stuck = match lead {
         Lead::Stuck(op) => *op,
         Lead::Violation(found) if is_minimal => {

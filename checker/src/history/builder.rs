@@ -125,6 +125,22 @@ impl Builder {
         }
     }
 
+    /// A builder of a history that follows the same conventions as `other`.
+    pub(super) fn like(other: &History) -> Builder {
+        let mut builder = Builder::new(other.header.clone(), other.form, other.file.clone());
+        builder.history = History {
+            merged_form: other.merged_form,
+            rules: other.rules,
+            layout: other.layout,
+            guesses_init: other.guesses_init,
+            lacks_sessions: other.lacks_sessions.clone(),
+            scale: other.scale,
+            split: other.split,
+            ..builder.history
+        };
+        builder
+    }
+
     /// Starts recording the final order of events, for [`Builder::passed`].
     pub(crate) fn note_order(&mut self) {
         self.passed = Some(Vec::new());
@@ -356,6 +372,7 @@ impl Builder {
             completed_index: NO_INDEX,
             line: u32::try_from(event.line).unwrap_or(u32::MAX),
             error: NEVER,
+            labels: NEVER,
             node: self.node(event.node, event.line)?,
         };
         let record = Record {

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::path::Path;
 
 use super::replies::may_read_nil;
 use super::{
-    Builder, Event, EventKind, Form, Header, History, ImportRules, Nanos, Operation, Outcome, Process,
-    ProcessId, TimeScale, Value,
+    Builder, Event, EventKind, Form, Header, History, ImportRules, Labels, Nanos, Operation, Outcome,
+    Process, ProcessId, TimeScale, Value, Word, is_read,
 };
 
 /// What is needed to tell whether a history is a part of a larger run.
@@ -59,7 +60,7 @@ impl TimeScale {
 impl Outline {
     /// `None` if the history has no times, or is known to be a whole run.
     fn of(history: &History) -> Option<Outline> {
-        let scale = scale_of(history).filter(|_| history.header.seed.is_none())?;
+        let scale = scale_of(history).filter(|_| history.header.seed.is_none() && !is_of_one_key(history))?;
         let first = history.operations().map(Operation::invoked_at).min()?;
         let last = history
             .operations()
@@ -80,6 +81,46 @@ impl Outline {
     }
 }
 
+/// Whether a history has the path `independent/KEY/history.edn`, at which Jepsen stores the operations of one key.
+fn has_path_of_key(history: &History) -> bool {
+    let path = history.file().and_then(|file| std::path::absolute(file).ok());
+    let folder = path.as_deref().and_then(|path| path.ancestors().nth(2));
+    history.dialect() != Form::Ordeal
+        && folder
+            .and_then(Path::file_name)
+            .is_some_and(|name| name == "independent")
+}
+
+/// Whether a history is all that Jepsen recorded of one key: by its path, or because it has several clients, no keys,
+/// and the write of every value that it reads.
+fn is_of_one_key(history: &History) -> bool {
+    let is_closed = || {
+        let written = history.written_values();
+        let reads = history.operations().filter(|it| is_read(it.f()));
+        reads
+            .map(|it| it.record().output)
+            .all(|it| it == Word::NIL || written.contains(&it))
+    };
+    has_path_of_key(history)
+        || history.dialect() != Form::Ordeal
+            && history.keys.iter().all(|key| *key == Word::ABSENT)
+            && history
+                .margins
+                .iter()
+                .any(|it| it.process != history.margins[0].process)
+            && is_closed()
+}
+
+/// An event of a part.
+struct Timed {
+    /// Its time in the file.
+    time: i128,
+    /// The line of its operation.
+    line: u64,
+    labels: Option<Labels>,
+    event: Event,
+}
+
 /// `None` if the history has no times. In EDN, a missing time is 0.
 fn scale_of(history: &History) -> Option<TimeScale> {
     let has_times = history.is_empty() || history.margins.iter().any(|it| it.completed_at > Nanos(0));
@@ -88,8 +129,8 @@ fn scale_of(history: &History) -> Option<TimeScale> {
     history.scale.filter(|_| has_times || is_open)
 }
 
-/// The events of a part in order, each with its time in the file and the line of its operation.
-fn timed_events(part: &History) -> Result<Vec<(i128, u64, Event)>, String> {
+/// The events of a part in order.
+fn timed_events(part: &History) -> Result<Vec<Timed>, String> {
     let refusal = |why| {
         format!(
             "{}: cannot be merged, because {why}; record the time of each invocation and completion, from one clock for all files",
@@ -97,19 +138,28 @@ fn timed_events(part: &History) -> Result<Vec<(i128, u64, Event)>, String> {
         )
     };
     let scale = scale_of(part).ok_or_else(|| refusal("it lacks usable times"))?;
-    let mut lines = part.operations().map(Operation::line);
+    let mut operations = part.operations();
     let (mut events, mut latest) = (Vec::new(), BTreeMap::new());
     for event in part.events() {
         let (time, line) = latest.entry(event.process).or_insert((Nanos(0), 1));
+        let mut labels = None;
         if event.process != Process::Nemesis {
             if std::mem::replace(time, event.time) > event.time {
                 return Err(refusal("the time of a process goes backwards"));
             }
-            if event.kind == EventKind::Invoke {
-                *line = lines.next().unwrap_or(*line);
+            if event.kind == EventKind::Invoke
+                && let Some(operation) = operations.next()
+            {
+                *line = operation.line();
+                labels = operation.record_labels().cloned();
             }
         }
-        events.push((scale.in_file(event.time), *line, event));
+        events.push(Timed {
+            time: scale.in_file(event.time),
+            line: *line,
+            labels,
+            event,
+        });
     }
     Ok(events)
 }
@@ -149,6 +199,12 @@ fn merged_header(parts: &[History]) -> Result<Header, String> {
 /// If a part has no times, or the parts do not fit together.
 pub fn merge(parts: Vec<History>) -> Result<History, String> {
     let name = Vec::from_iter(parts.iter().filter_map(History::file)).join(" + ");
+    let is_current = parts.iter().all(|it| it.rules == ImportRules::Current);
+    if is_current && parts.len() > 1 && parts.iter().all(has_path_of_key) {
+        return Err(format!(
+            "{name}: cannot be merged, because each is the history of another key; check them without --merge"
+        ));
+    }
     let named = parts.iter().filter_map(|it| it.scale).filter(|it| it.is_named);
     if BTreeSet::from_iter(named.map(|it| it.unit)).len() > 1 {
         return Err(format!(
@@ -157,6 +213,8 @@ pub fn merge(parts: Vec<History>) -> Result<History, String> {
     }
     let mut builder = Builder::new(merged_header(&parts)?, Form::Ordeal, Some(name));
     builder.history.rules = parts.first().map(|it| it.rules).unwrap_or_default();
+    builder.history.layout = parts.iter().map(|it| it.layout).max().unwrap_or_default();
+    builder.history.guesses_init = parts.iter().any(|it| it.guesses_init);
     // If the files have different formats, use the conventions of the format that assumes least about the initial value
     // and failed cas operations. The list below is in order of preference.
     let is_used = |form: &Form| parts.iter().any(|it| it.form == *form && !it.is_empty());
@@ -173,7 +231,7 @@ pub fn merge(parts: Vec<History>) -> Result<History, String> {
     let (mut events, mut taken) = (Vec::new(), BTreeSet::new());
     for mut part in parts {
         // A file of writes alone does not show that its values are [key value] pairs.
-        if has_keys && part.has_pairs() {
+        if has_keys && part.is_invoked_with_pairs() {
             part = part.split_pairs().map_err(|error| error.to_string())?;
         }
         let own = BTreeSet::from_iter(part.operations().map(|it| it.process().0));
@@ -187,19 +245,31 @@ pub fn merge(parts: Vec<History>) -> Result<History, String> {
                 .push(format!("{offset} is added to the process numbers of {file}"));
         }
         taken.extend(own.iter().map(|id| id.wrapping_add(offset)));
-        for (time, line, mut event) in timed_events(&part)? {
-            if let Process::Client(ProcessId(id)) = &mut event.process {
+        for mut timed in timed_events(&part)? {
+            if let Process::Client(ProcessId(id)) = &mut timed.event.process {
                 *id = id.wrapping_add(offset);
             }
-            events.push((time, line, event));
+            events.push(timed);
         }
     }
-    events.sort_by_key(|(time, ..)| *time);
-    let origin = events.first().map_or(0, |(time, ..)| *time);
-    for (index, (time, line, event)) in (0..).zip(events) {
+    events.sort_by_key(|it| it.time);
+    let origin = events.first().map_or(0, |it| it.time);
+    for (
+        index,
+        Timed {
+            time,
+            line,
+            labels,
+            event,
+        },
+    ) in (0..).zip(events)
+    {
         let time = u64::try_from((time - origin) / unit.unwrap_or(1));
         let time = Nanos(time.map_err(|_| "the times of these files are too far apart; use one unit")?);
         (builder.push_event(Event { index, time, ..event }, line)).map_err(|error| error.to_string())?;
+        if let Some(labels) = labels {
+            builder.label_last(labels);
+        }
     }
     builder.finish().map_err(|error| error.to_string())
 }

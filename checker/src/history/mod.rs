@@ -19,10 +19,12 @@ mod event;
 mod events;
 mod faults;
 mod header;
+mod ignored;
 mod increments;
 mod memory;
 mod merge;
 mod operation;
+mod outages;
 mod packed;
 mod pairs;
 mod pool;
@@ -31,6 +33,7 @@ mod repeats;
 pub(crate) mod replies;
 mod retype;
 mod subhistory;
+mod unclear;
 mod value;
 mod writer;
 
@@ -48,17 +51,21 @@ pub use error::{Flaw, HistoryError, Place};
 pub use event::{Event, EventKind, Name, Nanos, Process, ProcessId};
 pub(crate) use faults::{Fault, faults};
 pub use header::{FORM_VERSION, Header};
+pub use ignored::Split;
+pub(crate) use ignored::{Labels, MOST_FIELDS};
 pub use memory::available;
 pub use merge::{RunParts, merge};
 pub(crate) use operation::{Details, Margin, NEVER, Record};
 pub use operation::{OpId, Operation, Outcome};
+pub use outages::Outages;
 pub(crate) use packed::{Elements, Packed, Packer};
 pub(crate) use pool::{Parts, Pool, Word, has_steps, hash_text, is_scan};
 pub(crate) use reinterpret::{is_cas, is_read};
 pub(crate) use repeats::writes;
-pub use replies::{Meaning, unclear_replies, with_replies};
+pub use replies::{Meaning, with_replies};
 pub use retype::with_numbers;
 pub(crate) use subhistory::{Moments, Numbers, Subhistories};
+pub use unclear::{Unclear, unclear_replies};
 pub(crate) use value::{Exact, by_name};
 pub use value::{Real, Value};
 pub use writer::Writer;
@@ -83,7 +90,7 @@ pub enum Form {
 }
 
 /// The rules by which an imported history is read. Those of earlier releases serve to verify the proofs that they stored.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ImportRules {
     /// Before 0.6, the error "not found" meant a missing key. The version of a put, booleans that Go's `omitempty` had
     /// left out, and synonyms of the field `process` were ignored.
@@ -91,9 +98,24 @@ pub enum ImportRules {
     /// In 0.6, omitted booleans were inferred from the first records of each file, a put with a version was a cas, and
     /// events had no other synonyms.
     Release06 = 1,
+    /// In 0.7, an error could mean a missing key even if writes got it too, the cells `1.1` and `1.10` were equal, and
+    /// the keys of `lin-kv` could start as 0.
+    Release07 = 2,
     /// The rules of this release.
     #[default]
-    Current = 2,
+    Current = 3,
+}
+
+/// What a file has for each operation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Layout {
+    /// An invocation and a completion.
+    #[default]
+    Events,
+    /// Only a completion.
+    Completions,
+    /// One record with its call and return times.
+    Records,
 }
 
 /// How the times of a history relate to those in its file. Both numbers count billionths of the file's unit.
@@ -123,6 +145,9 @@ pub struct History {
     /// The format of the files that were merged. `form` is then [`Form::Ordeal`], because times decide the order.
     pub(crate) merged_form: Option<Form>,
     pub(crate) rules: ImportRules,
+    pub(crate) layout: Layout,
+    /// Whether the header's initial value is the reader's guess, in a format that defines none.
+    pub(crate) guesses_init: bool,
     pub(crate) file: Option<String>,
     /// Notes on what the reader assumed or skipped.
     pub(crate) notes: Vec<String>,
@@ -145,6 +170,8 @@ pub struct History {
     /// same time.
     pub(crate) same_instant: Vec<(OpId, OpId)>,
     pub(crate) nemesis: Vec<Event>,
+    /// The ignored fields of records.
+    pub(crate) labels: Vec<Labels>,
     /// Unknown fields of invocations and completions, by the index of their event.
     pub(crate) other: BTreeMap<u64, serde_json::Map<String, serde_json::Value>>,
 }
@@ -196,6 +223,14 @@ impl History {
     /// Sets a field of the header.
     pub fn declare(&mut self, field: &str, value: serde_json::Value) {
         self.header.other.insert(field.to_owned(), value);
+    }
+
+    /// Makes keys start missing, unless Ordeal's header describes the history.
+    pub fn start_missing(&mut self) {
+        if self.header.model.is_none() && self.rules == ImportRules::Current {
+            self.header.init = Some(Value::Nil);
+            self.guesses_init = false;
+        }
     }
 
     /// The file it was read from.

@@ -61,6 +61,8 @@ pub(crate) struct Margin {
     pub(crate) completed_index: u64,
     pub(crate) line: u32,
     pub(crate) error: u32,
+    /// An index into the history's labels, or [`NEVER`].
+    pub(crate) labels: u32,
     pub(crate) node: u16,
 }
 

@@ -2,15 +2,30 @@
 
 use super::pool::Word;
 use super::repeats::writes;
-use super::{History, HistoryError, OpId, Operation, Outcome};
+use super::{History, HistoryError, Layout, OpId, Operation, Outcome, reads};
 
 impl History {
     /// Whether the values could be `[key value]` pairs: no operation has a key, and each is invoked with a list of two.
+    /// If the file has no invocations, a read may return that list instead.
     pub fn has_pairs(&self) -> bool {
+        let returns_pair = |operation: Operation<'_>| {
+            let is_silent = operation.outcome() != Outcome::Ok;
+            self.layout != Layout::Events
+                && reads(operation.f())
+                && (is_silent || operation.record().output.is_pair())
+        };
+        self.all_without_key(|operation| operation.record().input.is_pair() || returns_pair(operation))
+    }
+
+    pub(super) fn is_invoked_with_pairs(&self) -> bool {
+        self.all_without_key(|operation| operation.record().input.is_pair())
+    }
+
+    fn all_without_key(&self, holds: impl Fn(Operation<'_>) -> bool) -> bool {
         !self.is_empty()
-            && self.operations().all(|operation| {
-                operation.key_word() == Word::ABSENT && self.pool.pair(operation.record().input).is_some()
-            })
+            && self
+                .operations()
+                .all(|it| it.key_word() == Word::ABSENT && holds(it))
     }
 
     /// Whether the values are `[key value]` pairs. Some operation must make sense only that way: a read invoked with
@@ -32,7 +47,7 @@ impl History {
             matches!(operation.f(), "cas" | "compare-and-set") && value.is_some_and(|value| !value.is_pair())
         };
         !self.header.names_program()
-            && self.has_pairs()
+            && self.is_invoked_with_pairs()
             && self.operations().any(shows_key)
             && !self.operations().any(is_plain_cas)
     }
@@ -44,7 +59,8 @@ impl History {
     pub fn split_pairs(mut self) -> Result<History, HistoryError> {
         for at in 0..self.records.len() {
             let mut record = self.records[at];
-            let Some((key, input)) = self.pool.pair(record.input) else {
+            let of_result = || Some((self.pool.pair(record.output)?.0, Word::NIL));
+            let Some((key, input)) = self.pool.pair(record.input).or_else(of_result) else {
                 continue;
             };
             let key = self.pool.settled(key);

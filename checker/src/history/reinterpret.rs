@@ -18,6 +18,15 @@ pub(crate) fn is_cas(f: &str) -> bool {
 }
 
 impl History {
+    /// The values that its writes and cas operations may have stored. Equal pairs may have different words.
+    pub(super) fn written_values(&self) -> FxHashSet<Word> {
+        let written = |op: Operation<'_>| match op.f() {
+            f if is_cas(f) => Some(self.pool.pair(op.record().input)?.1),
+            f => super::writes(f).then_some(op.record().input),
+        };
+        self.operations().filter_map(written).collect()
+    }
+
     /// Applies Knossos's rule that a register read of nil observed nothing: such a read counts as failed, and such a
     /// step of a transaction is removed.
     #[must_use]

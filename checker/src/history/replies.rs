@@ -2,8 +2,9 @@
 //!
 //! A *reply* is the error of an operation, or a field of its completion, written as in `swapped=false`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
 use super::builder::irregular::reordered;
@@ -12,15 +13,11 @@ use super::{Form, History, HistoryError, ImportRules, NEVER, Operation, Outcome,
 
 /// The fields of a completion that may say how its operation ended.
 const FIELDS: &str = "swapped found exists applied succeeded success ok value result status reason err code";
-/// Parts of the errors with which a store refuses a request without looking at its key.
-const REFUSALS: &str = "leader primary quorum refused abort overload busy retry shutdown crash noeffect";
 /// Parts of the words that report a failure.
 const FAILURES: &str = "error fail timeout timedout reject denied abort refus conflict unavailable exception";
 
-/// Substrings that suggest that an error reports a missing key or a mismatch, even though the operation was recorded as
-/// indeterminate.
-const DEFINITE: &str = "found exist nokey nosuch missing absent match conflict condition version expect compare differ noent keyerror unknownkey \
-                        norow nonode noitem norecord noresult nodocument novalue cachemiss";
+/// The error of an operation whose reply was taken to mean that it had no effect.
+const NO_EFFECT: &str = "no effect";
 
 /// What a reply can mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,14 +42,13 @@ impl Meaning {
         let is_clean = operation.outcome() == Outcome::Ok && operation.error().is_none_or(str::is_empty);
         let is_mismatch = is_clean && matches!(reply, "swapped=false" | "value=false" | "result=false")
             || is_clean && reply == "swapped=absent" && rules != ImportRules::Release05
-            || reply.contains("precondition-failed")
-            || matches!(&*letters(text), "mismatch" | "casmismatch" | "valuemismatch");
+            || is_mismatch_code(reply);
         let is_missing =
             |text| is_missing_key_code(text) || rules == ImportRules::Release05 && means_missing_key(text);
         match operation.outcome() {
             // The reply may be to a retry, after an attempt that took effect.
             Outcome::Info if is_cas(operation.f()) => None,
-            Outcome::Ok if !is_cas(operation.f()) && rules != ImportRules::Current => None,
+            Outcome::Ok if !is_cas(operation.f()) && rules < ImportRules::Release07 => None,
             // Go writes a zero value beside `found: false`.
             Outcome::Ok if is_read(operation.f()) => {
                 let is_absent = matches!(reply, "found=false" | "exists=false") || is_missing(text);
@@ -96,7 +92,7 @@ pub(crate) fn is_plain_write(f: &str) -> bool {
 }
 
 /// The word for a value that Go gives to a field that was not set, or that a recorder prints for nil.
-fn zero(value: &Value) -> Option<&str> {
+pub(super) fn zero(value: &Value) -> Option<&str> {
     match value {
         Value::Int(0) => Some("zero"),
         Value::Str(text) if text.is_empty() => Some("empty"),
@@ -120,7 +116,7 @@ fn has_any(text: &str, words: &str) -> bool {
     words.split(' ').any(|it| letters.contains(it))
 }
 
-fn looks_like_failure(text: &str) -> bool {
+pub(super) fn looks_like_failure(text: &str) -> bool {
     letters(text).starts_with("err") || has_any(text, FAILURES) || means_missing_key(text)
 }
 
@@ -130,19 +126,31 @@ fn known_field(name: &str) -> Option<&'static str> {
     FIELDS.split(' ').find(|it| *it == letters)
 }
 
+fn names_failure(name: &str) -> bool {
+    looks_like_failure(name) || has_any(name, "cancel pending")
+}
+
+fn names_outcome(name: &str) -> bool {
+    has_any(name, "result output outcome status state reason response code")
+}
+
+/// Whether the name of the field at `path` suggests that it says how its operation ended.
+pub(super) fn may_report_outcome(path: &str) -> bool {
+    let name = path.rsplit('.').next().unwrap_or(path);
+    names_failure(name) || names_outcome(name) || known_field(name).is_some()
+}
+
 /// Adds a reply for each field at or below `path` that may say that a successful operation did not succeed. Text with
 /// digits, such as an ETag, is left out of its reply, unless it looks like an error.
 pub(crate) fn unclear_fields(path: &str, value: &Json, replies: &mut Vec<String>) {
     let name = path.rsplit('.').next().unwrap_or(path);
-    let names_failure = || looks_like_failure(name) || has_any(name, "cancel pending");
-    let names_outcome = || has_any(name, "result output outcome status state reason response code");
     let text = match value {
         Json::Object(fields) => {
             return fields
                 .iter()
                 .for_each(|(name, value)| unclear_fields(&format!("{path:.200}.{name}"), value, replies));
         }
-        Json::Array(items) if names_failure() => {
+        Json::Array(items) if names_failure(name) => {
             return items
                 .iter()
                 .take(1)
@@ -155,16 +163,16 @@ pub(crate) fn unclear_fields(path: &str, value: &Json, replies: &mut Vec<String>
         {
             code.to_string()
         }
-        Json::Bool(truth) if *truth == names_failure() => truth.to_string(),
+        Json::Bool(truth) if *truth == names_failure(name) => truth.to_string(),
         Json::Number(code)
             if code.as_u64().is_some_and(|it| (400..600).contains(&it)) && has_any(name, "status code") =>
         {
             code.to_string()
         }
         Json::String(text) if means_no_error(text) => return,
-        Json::String(text) if names_failure() || looks_like_failure(text) => text.clone(),
-        Json::String(text) if names_outcome() && text.contains(char::is_numeric) => String::new(),
-        Json::String(text) if names_outcome() => text.clone(),
+        Json::String(text) if names_failure(name) || looks_like_failure(text) => text.clone(),
+        Json::String(text) if names_outcome(name) && text.contains(char::is_numeric) => String::new(),
+        Json::String(text) if names_outcome(name) => text.clone(),
         _ => return,
     };
     replies.push(format!("{}={text}", known_field(path).unwrap_or(path)));
@@ -172,8 +180,10 @@ pub(crate) fn unclear_fields(path: &str, value: &Json, replies: &mut Vec<String>
 
 /// The letters of a message, in lower case.
 fn letters(message: &str) -> String {
-    let letters = message.chars().filter(char::is_ascii_alphabetic).take(256);
-    letters.map(|letter| letter.to_ascii_lowercase()).collect()
+    let mut letters = String::with_capacity(message.len().min(256));
+    let found = message.bytes().filter(u8::is_ascii_alphabetic).take(256);
+    letters.extend(found.map(|letter| char::from(letter.to_ascii_lowercase())));
+    letters
 }
 
 /// Whether an error is one of the codes with which stores report a missing key. A plain "not found" does not qualify,
@@ -186,6 +196,13 @@ pub(crate) fn is_missing_key_code(message: &str) -> bool {
             &*letters(message),
             "nokey" | "errnokey" | "nosuchkey" | "keydoesnotexist" | "redisnil"
         )
+}
+
+/// Whether a reply is one of the codes with which stores report that a cas found another value.
+pub(super) fn is_mismatch_code(reply: &str) -> bool {
+    let text = reply.split_once('=').map_or(reply, |(_, text)| text);
+    reply.contains("precondition-failed")
+        || matches!(&*letters(text), "mismatch" | "casmismatch" | "valuemismatch")
 }
 
 /// Whether an operation is a read that returned nil, or whose error may mean that.
@@ -209,6 +226,9 @@ pub(crate) fn means_missing_key(message: &str) -> bool {
         "keynotexist",
         "keydoesnotexist",
     ];
+    if message.len() < WHOLE[0].len() {
+        return false;
+    }
     let letters = letters(message);
     let mut names = ["", "err", "error"]
         .iter()
@@ -256,49 +276,27 @@ fn fields(operation: Operation<'_>) -> serde_json::Map<String, serde_json::Value
 /// omitted such a field wherever it was false, as Go's `omitempty` does.
 fn omitted_fields(history: &History) -> Vec<String> {
     let mut always_true = BTreeMap::new();
-    for (name, value) in history.operations().filter(|it| is_cas(it.f())).flat_map(fields) {
+    let cas = history.functions.iter().map(|f| is_cas(f)).collect::<Vec<_>>();
+    let has_fields = |it: &Operation<'_>| {
+        cas[usize::from(it.record().f)] && !(history.other.is_empty() && it.record().output.is_pair())
+    };
+    for (name, value) in history.operations().filter(has_fields).flat_map(fields) {
         *always_true.entry(name).or_insert(true) &= value == true;
     }
     always_true.retain(|name, is_true| *is_true && known_field(name).is_some());
     always_true.into_keys().collect()
 }
 
-/// Returns the replies of an operation, unless it is already known to have found a missing key or a mismatch. A failure
-/// that gives no reason has the empty reply. If a successful cas lacks one of the `omitted` fields, it gets a reply
-/// such as `swapped=absent`. With `of_results`, a read whose result may not be a value gets one such as `read=empty`.
-fn replies(operation: Operation<'_>, omitted: &[String], of_results: bool) -> Vec<String> {
-    let (f, record, history) = (operation.f(), operation.record(), operation.history);
-    if record.mismatched && record.outcome == Outcome::Fail {
-        return Vec::new();
-    }
-    let error = operation.error().filter(|it| !means_no_error(it));
-    let is_ok = record.outcome == Outcome::Ok;
-    // Most operations simply succeeded, and need no allocation.
-    let has_no_response = || record.output == record.input || record.output.is_pair() || is_read(f);
-    if is_ok
-        && !of_results
-        && error.is_none()
-        && omitted.is_empty()
-        && history.other.is_empty()
-        && has_no_response()
-    {
-        return Vec::new();
-    }
-    let is_settled = record.outcome == Outcome::Info && error.is_none();
-    if is_settled || !(is_cas(f) || is_read(f) || is_ok && is_plain_write(f)) {
-        return Vec::new();
-    }
-    if let Some(error) = error.filter(|_| !is_ok) {
-        return vec![error.to_owned()];
-    }
-    let mut replies = Vec::from_iter(error.iter().flat_map(|it| it.split("; ")).map(str::to_owned));
-    let mut fields = fields(operation);
-    for name in omitted.iter().filter(|_| is_ok && is_cas(f)) {
-        fields.entry(name).or_insert("absent".into());
-    }
-    for (name, value) in &fields {
-        let Some(name) = known_field(name).filter(|_| is_cas(f) || !is_ok) else {
-            unclear_fields(name, value, &mut replies);
+/// Adds a reply for each of the `fields` of an operation that may say how it ended.
+fn field_replies(
+    operation: Operation<'_>,
+    fields: &serde_json::Map<String, Json>,
+    replies: &mut Vec<String>,
+) {
+    let is_plain_success = operation.outcome() == Outcome::Ok && !is_cas(operation.f());
+    for (name, value) in fields {
+        let Some(name) = known_field(name).filter(|_| !is_plain_success) else {
+            unclear_fields(name, value, replies);
             continue;
         };
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -309,18 +307,186 @@ fn replies(operation: Operation<'_>, omitted: &[String], of_results: bool) -> Ve
             replies.push(format!("{name}={text}"));
         }
     }
-    if of_results && is_ok && is_read(f) {
-        let result = operation.output();
-        // Without deletes, a key that reads as empty or zero has that initial value.
-        let has_deletes = history.knows("delete") || history.knows("del");
-        let word = zero(&result).filter(|it| has_deletes || !matches!(*it, "zero" | "empty"));
-        let word = word.or(result.as_str().filter(|it| looks_like_failure(it)));
-        replies.extend(word.map(|word| format!("read={word}")));
-    }
-    if replies.is_empty() && record.outcome == Outcome::Fail {
-        replies.push(String::new());
+}
+
+/// The replies of an operation that did not succeed: its error, or else the fields that say why it failed.
+pub(super) fn failure_replies(operation: Operation<'_>) -> Vec<String> {
+    let mut replies = Vec::new();
+    match operation.error().filter(|it| !means_no_error(it)) {
+        Some(error) => replies.push(error.to_owned()),
+        None if operation.outcome() == Outcome::Fail => {
+            field_replies(operation, &fields(operation), &mut replies);
+        }
+        None => {}
     }
     replies
+}
+
+/// Lists the replies of a history's operations.
+pub(super) struct Replies {
+    /// See [`omitted_fields`].
+    omitted: Vec<String>,
+    /// The ignored fields that have one value in all operations, by the names that their replies have.
+    constant: BTreeSet<String>,
+    /// `None` if the results of reads do not count as replies.
+    results: Option<Results>,
+    /// For each function, whether it is a read.
+    reads: Vec<bool>,
+    /// Whether no error, ignored field or result of a read can be the reply of a successful operation.
+    is_plain: bool,
+}
+
+/// What tells the results of reads that may not be values from those that are.
+struct Results {
+    written: FxHashSet<Word>,
+    /// The first result that was never written, which may be how this recorder spells an empty read.
+    first_unwritten: Option<Value>,
+    has_deletes: bool,
+}
+
+impl Results {
+    fn of(history: &History) -> Results {
+        let mut results = Results {
+            written: FxHashSet::default(),
+            first_unwritten: None,
+            has_deletes: history.knows("delete") || history.knows("del"),
+        };
+        if history.rules < ImportRules::Current {
+            return results;
+        }
+        results.written = history.written_values();
+        let writes_pairs = results.written.iter().any(|word| word.is_pair());
+        let reads = history
+            .operations()
+            .filter(|it| is_read(it.f()) && it.outcome() == Outcome::Ok);
+        let init = history
+            .header
+            .init
+            .as_ref()
+            .and_then(|init| history.pool_word(init));
+        for result in reads.map(|it| it.record().output) {
+            if result == Word::NIL || history.dialect() == Form::KeyValueLog {
+                results.first_unwritten = None;
+                break;
+            }
+            // A natural number is more likely an initial value.
+            let is_value =
+                result.as_small().is_some() || Some(result) == init || results.written.contains(&result);
+            if !is_value && results.first_unwritten.is_none() {
+                let value = history.pool.value(result);
+                let is_written = |item: &Value| {
+                    history
+                        .pool_word(item)
+                        .is_some_and(|it| results.written.contains(&it))
+                };
+                // Equal pairs may have different words.
+                let may_be_written = result.is_pair() && writes_pairs || value.items().iter().any(is_written);
+                results.first_unwritten = Some(value).filter(|_| !may_be_written);
+            }
+        }
+        results
+    }
+
+    /// The word for the result of a read, if it may not be a value.
+    fn word(&self, read: Operation<'_>) -> Option<String> {
+        let result = read.output();
+        let zero = zero(&result);
+        if self.first_unwritten.as_ref() == Some(&result) {
+            return Some(zero.map_or_else(|| result.key_text(), str::to_owned));
+        }
+        let word = match zero {
+            // Without deletes, a key that reads as empty or zero has that initial value.
+            Some("zero" | "empty") => zero.filter(|_| self.has_deletes),
+            _ if self.written.contains(&read.record().output) => None,
+            _ => zero.or(result.as_str().filter(|it| looks_like_failure(it))),
+        };
+        word.map(str::to_owned)
+    }
+}
+
+impl Replies {
+    /// With `of_results`, a read whose result may not be a value has a reply such as `read=empty`.
+    pub(super) fn new(history: &History, of_results: bool) -> Replies {
+        let mut constant = BTreeSet::new();
+        if history.rules == ImportRules::Current {
+            let paths = history.constant_fields().into_iter();
+            constant.extend(paths.map(|path| known_field(&path).map_or(path, str::to_owned)));
+        }
+        let omitted = omitted_fields(history);
+        let has_errors = history.errors.iter().any(|error| error != "mismatch");
+        Replies {
+            is_plain: !(has_errors || of_results) && omitted.is_empty() && history.other.is_empty(),
+            reads: history.functions.iter().map(|f| is_read(f)).collect(),
+            omitted,
+            constant,
+            results: of_results.then(|| Results::of(history)),
+        }
+    }
+
+    /// Whether a reply is that of a field which is the same in all operations.
+    pub(super) fn is_constant(&self, reply: &str) -> bool {
+        reply
+            .split_once('=')
+            .is_some_and(|(name, _)| self.constant.contains(name))
+    }
+
+    /// The replies of an operation, unless it is already known to have found a mismatch. A failure that gives no reason
+    /// has the empty reply. If a successful cas lacks an omitted field, it has a reply such as `swapped=absent`.
+    #[inline]
+    pub(super) fn of(&self, operation: Operation<'_>) -> Vec<String> {
+        let record = operation.record();
+        match record.outcome {
+            Outcome::Fail if record.mismatched => Vec::new(),
+            Outcome::Ok if self.is_plain && !record.mismatched && self.has_no_response(operation) => {
+                Vec::new()
+            }
+            Outcome::Ok => self.of_success(operation),
+            Outcome::Fail | Outcome::Info => self.of_failure(operation),
+        }
+    }
+
+    /// Whether the result of a successful operation is only its argument, or the value that it read.
+    #[inline]
+    fn has_no_response(&self, operation: Operation<'_>) -> bool {
+        let record = operation.record();
+        (record.output == record.input) | record.output.is_pair() | self.reads[usize::from(record.f)]
+    }
+
+    fn of_failure(&self, operation: Operation<'_>) -> Vec<String> {
+        if !(is_cas(operation.f()) || is_read(operation.f())) || operation.error() == Some(NO_EFFECT) {
+            return Vec::new();
+        }
+        let mut replies = failure_replies(operation);
+        replies.retain(|reply| !self.is_constant(reply));
+        if replies.is_empty() && operation.outcome() == Outcome::Fail {
+            replies.push(String::new());
+        }
+        replies
+    }
+
+    fn of_success(&self, operation: Operation<'_>) -> Vec<String> {
+        let f = operation.f();
+        let mut replies = Vec::new();
+        if !(is_read(f) || is_cas(f) || is_plain_write(f)) {
+            return replies;
+        }
+        if let Some(error) = operation.error().filter(|it| !means_no_error(it)) {
+            replies.extend(error.split("; ").map(str::to_owned));
+        }
+        // Most operations simply succeeded, and need no allocation.
+        if !(self.has_no_response(operation) && self.omitted.is_empty() && operation.history.other.is_empty())
+        {
+            let mut fields = fields(operation);
+            for name in self.omitted.iter().filter(|_| is_cas(f)) {
+                fields.entry(name).or_insert("absent".into());
+            }
+            field_replies(operation, &fields, &mut replies);
+        }
+        if let Some(results) = self.results.as_ref().filter(|_| is_read(f)) {
+            replies.extend(results.word(operation).map(|word| format!("read={word}")));
+        }
+        replies
+    }
 }
 
 /// Gives each operation the meaning that `meaning_of` finds in one of its replies. The results of reads count as
@@ -333,14 +499,12 @@ pub fn with_replies(
     of_results: bool,
     meaning_of: impl Fn(Operation<'_>, &str) -> Option<Meaning>,
 ) -> Result<(History, Vec<String>), HistoryError> {
-    let omitted = omitted_fields(&history);
+    let replies = Replies::new(&history, of_results);
     let changes = Vec::from_iter(history.operations().filter_map(|operation| {
-        replies(operation, &omitted, of_results)
-            .into_iter()
-            .find_map(|reply| {
-                let meaning = meaning_of(operation, &reply).filter(|it| it.applies_to(operation))?;
-                Some((operation.id(), meaning, reply))
-            })
+        replies.of(operation).into_iter().find_map(|reply| {
+            let meaning = meaning_of(operation, &reply).filter(|it| it.applies_to(operation))?;
+            Some((operation.id(), meaning, reply))
+        })
     }));
     if changes.is_empty() {
         return Ok((history, Vec::new()));
@@ -352,7 +516,7 @@ pub fn with_replies(
     let mismatch = history.errors.len() as u32;
     history
         .errors
-        .extend(["mismatch".to_owned(), "no effect".to_owned()]);
+        .extend(["mismatch".to_owned(), NO_EFFECT.to_owned()]);
     let mut counts = BTreeMap::new();
     for (id, meaning, reply) in changes {
         let (record, margin) = (
@@ -378,82 +542,6 @@ pub fn with_replies(
 }
 
 /// Whether a reply is one of [`FIELDS`] with the value false.
-fn is_denial(reply: &str) -> bool {
+pub(super) fn is_denial(reply: &str) -> bool {
     reply.strip_suffix("=false").and_then(known_field).is_some()
-}
-
-/// The other meaning that a reply may have, if that could make a valid history invalid, or an invalid one valid.
-fn other_meaning(operation: Operation<'_>, reply: &str, is_valid: bool) -> Option<Meaning> {
-    let (f, outcome) = (operation.f(), operation.outcome());
-    let is_unanswered = means_no_response(reply) || has_any(reply, REFUSALS);
-    let is_definite = has_any(reply, DEFINITE)
-        || is_denial(reply)
-        || ["404", "409", "412"].iter().any(|it| reply.contains(it));
-    let is_absence = || {
-        let result = reply
-            .strip_prefix("read=")
-            .is_some_and(|it| !looks_like_failure(it));
-        result || reply.ends_with("=false") || reply.ends_with("=404") || means_missing_key(reply)
-    };
-    Some(match outcome {
-        // A meaning can only add constraints to an operation that did not succeed.
-        Outcome::Fail | Outcome::Info if !is_valid || is_unanswered => return None,
-        Outcome::Info if !is_definite => return None,
-        // Jepsen's clients record every read that went wrong as a plain failure.
-        Outcome::Fail if reply.is_empty() && !is_cas(f) => return None,
-        // In a valid history, most responses to a successful operation are revisions and the like.
-        Outcome::Ok if is_valid && !is_denial(reply) => return None,
-        Outcome::Ok if is_plain_write(f) && is_valid => Meaning::NoEffect,
-        Outcome::Ok if is_plain_write(f) || is_read(f) && !is_absence() || is_cas(f) && is_unanswered => {
-            Meaning::Indeterminate
-        }
-        _ if is_cas(f) && !means_missing_key(reply) => Meaning::Mismatch,
-        _ => Meaning::MissingKey,
-    })
-}
-
-/// The replies whose other meaning may reverse the verdict `is_valid`, those that look like errors first, and then the
-/// most frequent. Each is cut down to its constant part.
-///
-/// A harmless reply that every success of a function has, such as `output=STORED`, is how that function succeeds.
-pub fn unclear_replies(history: &History, is_valid: bool) -> Vec<(Meaning, String)> {
-    let (mut counts, omitted) = (BTreeMap::new(), omitted_fields(history));
-    let mut successes = vec![0; history.functions.len()];
-    for operation in history.operations() {
-        let (f, is_ok) = (
-            usize::from(operation.record().f),
-            operation.outcome() == Outcome::Ok,
-        );
-        successes[f] += usize::from(is_ok);
-        for reply in replies(operation, &omitted, !is_valid) {
-            let Some(meaning) = other_meaning(operation, &reply, is_valid) else {
-                continue;
-            };
-            let is_harmless = is_ok
-                && !(reply.split('=').any(looks_like_failure)
-                    || is_denial(&reply)
-                    || reply.starts_with("read=")
-                    || is_cas(operation.f()));
-            *counts
-                .entry((is_harmless, meaning, constant_part(&reply).to_owned(), f))
-                .or_insert(0) += 1;
-        }
-    }
-    counts.retain(|&(is_harmless, .., f), count| !is_harmless || *count < successes[f].max(2));
-    let mut replies = Vec::from_iter(counts);
-    replies.sort_by_key(|&((is_harmless, ..), count)| (is_harmless, std::cmp::Reverse(count)));
-    replies
-        .into_iter()
-        .map(|((_, meaning, reply, _), _)| (meaning, reply))
-        .collect()
-}
-
-/// The longest stretch of words in a reply, since numbers and quotes tend to be keys and values. A single word or code
-/// stays whole.
-fn constant_part(reply: &str) -> &str {
-    let parts = reply.split(|c: char| !c.is_alphabetic() && !" -_".contains(c));
-    let longest = parts.map(str::trim).max_by_key(|part| part.len());
-    longest
-        .filter(|part| reply.contains(' ') && !part.is_empty())
-        .unwrap_or(reply)
 }

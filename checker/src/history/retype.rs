@@ -1,32 +1,65 @@
-//! Converts strings of digits to numbers, to find out whether a history is invalid only because it mixes the two types,
-//! as when a client writes `7` and reads `"7"`.
+//! Converts strings to the numbers that they spell, to find out whether a history is invalid only because it mixes the
+//! two types, as when a client writes `7` and reads `"7"`.
+
+use itertools::Itertools;
 
 use super::pool::Parts;
-use super::{History, Value, Word};
+use super::{History, Real, Value, Word};
 
-/// Converts each string of digits within `value` to a number, and stores the first such number in `first`.
-fn retype(value: &mut Value, first: &mut Option<i64>) {
+/// The number that a string such as `1.10` spells.
+fn decimal(text: &str) -> Option<Value> {
+    let (units, fraction) = text.split_once('.')?;
+    let units = units.parse::<i64>().ok()?;
+    match fraction {
+        _ if !fraction.bytes().all(|it| it.is_ascii_digit()) => None,
+        _ if fraction.bytes().all(|it| it == b'0') => Some(Value::Int(units)),
+        _ => Some(Value::Float(Real(text.parse().ok()?))),
+    }
+}
+
+/// Converts each string within `value` that spells a number, and stores the first such string in `first`.
+fn retype(value: &mut Value, with_decimals: bool, first: &mut Option<String>) {
     match value {
         Value::Str(text) => {
-            if let Some(number) = text
-                .parse()
+            let integer = text
+                .parse::<i64>()
                 .ok()
-                .filter(|number: &i64| number.to_string() == **text)
+                .filter(|number| number.to_string() == **text);
+            if let Some(number) = integer
+                .map(Value::Int)
+                .or_else(|| decimal(text).filter(|_| with_decimals))
             {
-                first.get_or_insert(number);
-                *value = Value::Int(number);
+                first.get_or_insert_with(|| text.to_string());
+                *value = number;
             }
         }
-        Value::List(elements) => elements.iter_mut().for_each(|element| retype(element, first)),
-        Value::Map(entries) => entries.iter_mut().for_each(|entry| retype(&mut entry.1, first)),
+        Value::List(elements) => elements
+            .iter_mut()
+            .for_each(|it| retype(it, with_decimals, first)),
+        Value::Map(entries) => entries
+            .iter_mut()
+            .for_each(|it| retype(&mut it.1, with_decimals, first)),
         _ => {}
     }
 }
 
-/// Returns a copy of the history with strings of digits converted to numbers, the first converted number, and its line.
-/// Returns `None` if there are no such strings. Keys are converted only if `in_keys` is set.
-pub fn with_numbers(history: &History, in_keys: bool) -> Option<(History, i64, u64)> {
-    let mut changed: Option<(History, i64, u64)> = None;
+/// Whether the written values stay distinct as numbers. If `1.1` and `1.10` were both written, they differ.
+fn has_one_spelling(history: &History) -> bool {
+    let values = history
+        .written_values()
+        .into_iter()
+        .map(|word| history.pool.value(word));
+    let scalars = values.filter(|value| value.as_list().is_none());
+    scalars
+        .map(|value| value.as_str().and_then(decimal).unwrap_or(value))
+        .all_unique()
+}
+
+/// Returns a copy of the history with strings converted to the numbers that they spell, the first such string, and its
+/// line. Returns `None` if there are no such strings. Keys are converted only if `in_keys` is set.
+pub fn with_numbers(history: &History, in_keys: bool) -> Option<(History, String, u64)> {
+    let mut changed: Option<(History, String, u64)> = None;
+    let with_decimals = std::cell::LazyCell::new(|| has_one_spelling(history));
     for (at, operation) in history.operations().enumerate() {
         let record = operation.record();
         let current = operation
@@ -41,11 +74,20 @@ pub fn with_numbers(history: &History, in_keys: bool) -> Option<(History, i64, u
             .into_iter()
             .enumerate()
         {
-            if word == Word::ABSENT || matches!(history.pool.parts(word), Parts::Int(_)) {
+            if word == Word::ABSENT || word == Word::NIL || matches!(history.pool.parts(word), Parts::Int(_))
+            {
+                continue;
+            }
+            let is_number = |word: Word| word.as_small().is_some();
+            if history
+                .pool
+                .pair(word)
+                .is_some_and(|(one, other)| is_number(one) && is_number(other))
+            {
                 continue;
             }
             let (mut value, mut first) = (history.pool.value(word), None);
-            retype(&mut value, &mut first);
+            retype(&mut value, field > 0 && *with_decimals, &mut first);
             let Some(first) = first else { continue };
             let (copy, ..) = changed.get_or_insert_with(|| (history.clone(), first, operation.line()));
             let word = copy.pool.add_for(operation.f(), value);

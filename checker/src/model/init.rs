@@ -56,6 +56,20 @@ pub(crate) fn choose_init(history: &History, options: &CheckOptions, model: Mode
     }
 }
 
+/// The initial value that a check may assume, although neither the caller nor the history's format defines it. Knossos's
+/// models define 0, and so does its format, which has no keys.
+pub fn unfounded_init(history: &History, options: &CheckOptions, model: ModelName) -> Option<Value> {
+    if history.guesses_init && options.init.is_none() {
+        return history.header().init.clone();
+    }
+    let is_of_knossos = matches!(options.model, Some(ModelName::Register | ModelName::CasRegister));
+    if is_of_knossos || !model.is_register() || history.keys.iter().all(|key| *key == Word::ABSENT) {
+        return None;
+    }
+    let init = choose_init(history, options, model);
+    Some(init.alternative.unwrap_or(init.value)).filter(|value| init.guessed && !value.is_nil())
+}
+
 /// The value that a register held if this operation took effect: the result of a read, or what a cas expected.
 fn required(operation: Operation<'_>) -> Option<Word> {
     let record = operation.record();
@@ -81,16 +95,24 @@ fn written(operation: Operation<'_>) -> Option<Word> {
 /// Whether a register certainly held `value` before any write of it was invoked, so that no other initial value can
 /// make the history linearizable.
 fn observed_first(history: &History, value: Word) -> bool {
+    // The first operations nearly always show it.
+    const FIRST: usize = 4096;
+    history.len() > FIRST && observed_among(history, value, FIRST)
+        || observed_among(history, value, history.len())
+}
+
+/// [`observed_first`], as far as the first `count` operations show it.
+fn observed_among(history: &History, value: Word, count: usize) -> bool {
+    let operations = || history.operations().take(count);
     let mut first_write: FxHashMap<Word, u32> = FxHashMap::default();
-    for write in history.operations().filter(|&op| written(op) == Some(value)) {
+    for write in operations().filter(|&op| written(op) == Some(value)) {
         first_write.entry(write.key_word()).or_insert(write.start());
     }
-    history.operations().any(|op| {
+    let rest_begins = history.records.get(count).map_or(u32::MAX, |next| next.invoked);
+    operations().any(|op| {
         op.outcome() == Outcome::Ok
             && required(op) == Some(value)
-            && first_write
-                .get(&op.key_word())
-                .is_none_or(|&invoked| op.end() < invoked)
+            && op.end() < first_write.get(&op.key_word()).copied().unwrap_or(rest_begins)
     })
 }
 

@@ -11,7 +11,7 @@ pub(crate) mod eventual;
 mod general;
 mod guarded;
 pub(crate) mod infer;
-mod init;
+pub(crate) mod init;
 mod lock;
 mod multi_register;
 mod power_set;

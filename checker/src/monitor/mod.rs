@@ -273,21 +273,21 @@ impl Monitor {
         }
     }
 
-    /// Like [`Monitor::finish`], but the verdict is unknown if the monitor has the whole history, and no read in it
-    /// could have been wrong.
+    /// Like [`Monitor::finish`], but the verdict is unknown if no read could have been wrong.
     ///
     /// # Errors
     /// Those of [`Monitor::finish`].
     pub fn conclude(self) -> Result<Analysis, CheckError> {
         let reasons =
             [false, true].map(|is_timed| untested(&self.builder().history, &self.options, is_timed));
+        let was_tested = matches!(&self.held, Held::Online(online) if online.was_tested);
         let mut analysis = self.finish()?;
         if let (Verdict::Linearizable(_), false, Some(why)) = (
             &analysis.verdict,
-            analysis.streamed,
+            was_tested,
             reasons[usize::from(analysis.is_timed())],
         ) {
-            analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why: why.to_owned() });
+            analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why: why.to_string() });
         }
         Ok(analysis)
     }

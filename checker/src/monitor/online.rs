@@ -40,6 +40,8 @@ pub(super) struct Online {
     forget_at_bytes: usize,
     /// Whether anything has been discarded.
     forgot: bool,
+    /// Whether a read could have been wrong, before operations were last discarded.
+    pub(super) was_tested: bool,
     values_before: usize,
     violated: Option<u32>,
     /// The index of the next event at the time of the last look. A look is skipped if no event has arrived since.
@@ -90,6 +92,7 @@ impl Online {
             forget_at: window / 4,
             forget_at_bytes: Online::room_for_values(options),
             forgot: false,
+            was_tested: false,
             values_before: 0,
             violated: None,
             looked_at: None,
@@ -204,6 +207,8 @@ impl Online {
     /// Discards the operations that are no longer needed.
     fn forget(&mut self) {
         self.forgot = true;
+        self.was_tested =
+            self.was_tested || crate::check::untested(&self.builder.history, &self.options, true).is_none();
         let (mut keep, mut count) = self.needed();
         if count > self.window / 2 {
             // Shrink the largest lanes first, and stop as soon as enough is freed.

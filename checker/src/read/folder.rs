@@ -33,6 +33,13 @@ pub(super) fn locate(path: &Path) -> io::Result<PathBuf> {
                            `lein run analyze` writes history.edn";
             return Err(io::Error::new(io::ErrorKind::IsADirectory, problem));
         }
+        if let Some(empty) = files_in(&folder).next() {
+            let problem = format!(
+                "{} is empty; the run may have ended before it was saved",
+                empty.display()
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+        }
         match run_in(&folder)? {
             Some(run) => folder = run,
             None => break,
@@ -47,10 +54,14 @@ pub(super) fn locate(path: &Path) -> io::Result<PathBuf> {
 
 /// The first non-empty history file. Jepsen leaves `history.edn` empty if it is killed while saving.
 fn history_in(folder: &Path) -> Option<PathBuf> {
+    files_in(folder).find(|file| fs::metadata(file).is_ok_and(|file| file.len() > 0))
+}
+
+fn files_in(folder: &Path) -> impl Iterator<Item = PathBuf> {
     let names = HISTORIES.iter();
-    let mut files =
+    let files =
         names.flat_map(|name| ["", ".gz", ".zst"].map(|suffix| folder.join(format!("{name}{suffix}"))));
-    files.find(|file| fs::metadata(file).is_ok_and(|file| file.is_file() && file.len() > 0))
+    files.filter(|file| file.is_file())
 }
 
 fn run_in(folder: &Path) -> io::Result<Option<PathBuf>> {

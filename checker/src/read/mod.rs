@@ -1,6 +1,9 @@
 //! Reads histories, detecting the format from the content.
 
 mod atom;
+mod blocks;
+mod cells;
+mod cursor;
 mod edn;
 mod folder;
 mod ignored;
@@ -21,7 +24,7 @@ use crate::history::{Flaw, History, HistoryError, ImportRules, Place, Value};
 use ignored::Ignored;
 
 pub(crate) use edn::KEYS_IN_VALUES;
-pub use ignored::ignored_argument;
+pub use ignored::splits;
 pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
 pub use records::Omissions;
 pub use renames::Renames;
@@ -130,6 +133,14 @@ impl History {
             Shape::JepsenLog => jepsen_log::read(source, name, tuples),
             Shape::Records => records::read_maps(source, name),
             Shape::Csv(table) => records::read_csv(source, name, table),
+            Shape::Comment(mark) => Err(malformed(
+                name.as_deref(),
+                1,
+                Flaw::Syntax(format!(
+                    "the file starts with a comment, which its format does not have; remove the lines that start \
+                     with {mark}"
+                )),
+            )),
             Shape::Other => Err(malformed(
                 name.as_deref(),
                 1,
@@ -140,7 +151,7 @@ impl History {
             )),
         }?;
         history.rules = options.rules;
-        if history.header.model.is_none() && options.rules == ImportRules::Current {
+        if history.header.model.is_none() && options.rules >= ImportRules::Release07 {
             history.key_increments();
         }
         if history.header.model.is_none() && !history.other.is_empty() {
@@ -205,6 +216,8 @@ pub(crate) enum Shape {
     /// One JSON object or EDN map for each operation, with its call and return times.
     Records,
     Csv(records::Table),
+    /// An unknown format whose first line is a comment that starts with this mark.
+    Comment(&'static str),
     Other,
 }
 
@@ -241,12 +254,22 @@ impl Shape {
             Shape::Csv(table)
         } else if jepsen_log::is_log(text) {
             Shape::JepsenLog
+        } else if let Some(mark) = comment_mark(text) {
+            Shape::Comment(mark)
         } else if is_bracketed {
             Shape::Edn
         } else {
             Shape::Other
         }
     }
+}
+
+/// The mark of the comment that a text starts with. In EDN, `#` also starts sets, discarded forms and tags.
+fn comment_mark(text: &[u8]) -> Option<&'static str> {
+    let is_edn = matches!(text, [b'#', b'{' | b'_', ..]);
+    ["#", "//", "/*", "--"]
+        .into_iter()
+        .find(|mark| !is_edn && text.starts_with(mark.as_bytes()))
 }
 
 /// An EDN map could begin with a string as its key; a colon follows a key only in JSON.

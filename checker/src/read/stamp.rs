@@ -3,12 +3,12 @@
 //! All times in a file are scaled by the same factor, so their order is exact. The unit is guessed unless a column name
 //! gives it. A wrong guess affects the displayed times, and time limits such as that of `eventual:10s`.
 
-
 use super::atom::atom;
 use crate::history::{Nanos, Real, TimeScale, Value};
 
 /// A time in billionths of the file's unit. For a date, that unit is the nanosecond, counted from 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(Rust, packed(8))]
 pub(super) struct Stamp(i128);
 
 /// How many billionths of the file's unit make a nanosecond.

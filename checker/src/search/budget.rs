@@ -1,6 +1,6 @@
 //! Time and memory limits of a search.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::progress::{Progress, Reporter};
@@ -25,6 +25,14 @@ pub(crate) struct Budget {
     /// The remaining moves, shared by all searches. `None` is unlimited.
     moves: Option<AtomicU64>,
     reporter: Option<Reporter>,
+    stall: Option<Stall>,
+}
+
+/// The limit on the time without progress. Once one search reaches it, all end.
+#[derive(Debug)]
+struct Stall {
+    limit: Duration,
+    is_reached: AtomicBool,
 }
 
 impl Budget {
@@ -36,7 +44,23 @@ impl Budget {
             held: AtomicU64::new(0),
             moves: None,
             reporter: Reporter::installed(),
+            stall: None,
         }
+    }
+
+    /// Also ends the searches when one of them has made no progress for `limit`.
+    pub(crate) fn with_stall_limit(mut self, limit: Option<Duration>) -> Budget {
+        self.stall = limit.map(|limit| Stall {
+            limit,
+            is_reached: AtomicBool::new(false),
+        });
+        self
+    }
+
+    /// The limit on the time without progress, if a search has reached it.
+    pub(crate) fn stalled_for(&self) -> Option<Duration> {
+        let stall = self.stall.as_ref()?;
+        stall.is_reached.load(Ordering::Relaxed).then_some(stall.limit)
     }
 
     /// How many bytes all searches may hold together.
@@ -53,6 +77,7 @@ impl Budget {
         let made = self.moves.as_ref();
         made.is_some_and(|left| left.load(Ordering::Relaxed) == 0)
             || self.time.is_some_and(|time| self.elapsed() > time)
+            || self.stalled_for().is_some()
     }
 
     /// A budget for secondary work, limited to `moves` moves and the remaining time. Limiting moves makes the
@@ -65,6 +90,7 @@ impl Budget {
             held: AtomicU64::new(0),
             moves: Some(AtomicU64::new(moves)),
             reporter: None,
+            stall: None,
         }
     }
 
@@ -98,7 +124,12 @@ pub(crate) struct Meter<'a> {
     progress: Option<Progress>,
 }
 
-impl Meter<'_> {
+impl<'a> Meter<'a> {
+    /// A meter for a side search of at most `moves` moves, which reports no progress.
+    pub(crate) fn aside(&self, moves: u64) -> Meter<'a> {
+        self.budget.meter().with_move_limit(moves)
+    }
+
     /// Also limits this search to `moves` moves.
     pub(crate) fn with_move_limit(mut self, moves: u64) -> Self {
         self.moves = moves;
@@ -107,13 +138,19 @@ impl Meter<'_> {
 
     /// Makes the search report its progress if it takes long, with this advice.
     pub(crate) fn advise(&mut self, advice: &'static str) {
-        self.progress = Some(Progress { percent: 0, advice });
+        self.progress = Some(Progress {
+            percent: 0,
+            since: self.budget.elapsed(),
+            advice,
+        });
     }
 
     /// Records the furthest progress of the search.
     pub(crate) fn reached(&mut self, done: usize, of: usize) {
-        if let Some(progress) = &mut self.progress {
-            progress.percent = 100 * done / of.max(1);
+        let percent = 100 * done / of.max(1);
+        if let Some(progress) = self.progress.as_mut().filter(|it| percent > it.percent) {
+            progress.percent = percent;
+            progress.since = self.budget.elapsed();
         }
     }
 
@@ -138,8 +175,18 @@ impl Meter<'_> {
         if all > self.budget.memory {
             return Err(Exhausted::Memory);
         }
-        if let (Some(reporter), Some(progress)) = (&self.budget.reporter, self.progress) {
-            reporter.report_if_due(self.budget.elapsed(), progress);
+        if let Some(progress) = self.progress {
+            let elapsed = self.budget.elapsed();
+            let stall = self.budget.stall.as_ref();
+            if let Some(reporter) = &self.budget.reporter {
+                reporter.report_if_due(elapsed, progress, stall.map(|it| it.limit));
+            }
+            if let Some(stall) = stall.filter(|it| elapsed.saturating_sub(progress.since) > it.limit) {
+                stall.is_reached.store(true, Ordering::Relaxed);
+            }
+        }
+        if self.budget.stalled_for().is_some() {
+            return Err(Exhausted::Time);
         }
         match self.budget.time {
             Some(time) if self.budget.began.elapsed() > time => Err(Exhausted::Time),
@@ -167,7 +214,9 @@ mod tests {
     fn a_search_reports_its_progress_after_ten_seconds_and_then_less_often() {
         static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
         let mut budget = Budget::new(None, None);
-        budget.reporter = Some(Reporter::new(|line| LINES.lock().unwrap().push(line.to_owned())));
+        budget.reporter = Some(Reporter::new(10, |line| {
+            LINES.lock().unwrap().push(line.to_owned());
+        }));
         for (seconds, reports) in [(0, 0), (11, 1), (11, 1), (25, 2)] {
             budget.began = Instant::now() - Duration::from_secs(seconds);
             let mut meter = budget.meter();
@@ -181,6 +230,25 @@ mod tests {
             first.contains("75%") && first.contains("try something else"),
             "{first}"
         );
+    }
+
+    #[test]
+    fn stalled_search_ends_all_searches_but_progress_does_not() {
+        let limit = Duration::from_secs(60);
+        for (done, expected) in [(50, Ok(())), (0, Err(Exhausted::Time))] {
+            let mut budget = Budget::new(None, None).with_stall_limit(Some(limit));
+            budget.began = Instant::now() - 2 * limit;
+            let mut meter = budget.meter();
+            meter.progress = Some(Progress {
+                percent: 0,
+                since: Duration::ZERO,
+                advice: "",
+            });
+            meter.reached(done, 100);
+            assert_eq!(meter.allow(0, 1), expected);
+            assert_eq!(budget.meter().allow(0, 1), expected);
+            assert_eq!(budget.stalled_for().is_some(), expected.is_err());
+        }
     }
 
     #[test]

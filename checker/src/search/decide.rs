@@ -88,6 +88,9 @@ pub(crate) fn search_one<D: Compile>(
     if let Some(order) = try_fast_path(domain, moments, room) {
         return Finding::Legal(order);
     }
+    if let Some(stuck) = early_violation(history, domain, moments, meter) {
+        return Finding::Illegal(Lead::Stuck(stuck));
+    }
     let mut problem = domain.compile(history, moments);
     let first_completed = |problem: &Problem<D::Compiled<'_>>| {
         let completed = problem.moments.iter().find_map(|moment| match moment.moment() {
@@ -134,14 +137,54 @@ pub(crate) fn search_one<D: Compile>(
             return Finding::Illegal(Lead::Stuck(last.expect("a contradiction has operations")));
         }
     }
-    match dfs::search(&mut problem, meter) {
+    match dfs::search_and_sweep(&mut problem, meter) {
         Answer::Legal(steps) => found(&mut problem, &steps),
-        Answer::Illegal { furthest } => match problem.moments[furthest].moment() {
-            Moment::Completed(call) => Finding::Illegal(Lead::Stuck(problem.call(call).op)),
-            Moment::Invoked(_) => unreachable!("only a completion can fail to be explained"),
-        },
+        Answer::Illegal { furthest } => Finding::Illegal(Lead::Stuck(completed_at(&problem, furthest))),
         Answer::Exhausted { limit, furthest } => Finding::Exhausted(limit, stand(&problem, furthest)),
     }
+}
+
+fn completed_at<M: Machine>(problem: &Problem<M>, at: usize) -> OpId {
+    match problem.moments[at].moment() {
+        Moment::Completed(call) => problem.call(call).op,
+        Moment::Invoked(_) => unreachable!("only a completion can fail to be explained"),
+    }
+}
+
+/// The length of the first prefix that is searched on its own, in moments.
+const SHORTEST_PREFIX: usize = 1024;
+/// Each prefix is this many times as long as the one before, and the whole subhistory at least as many times the last.
+const PREFIX_GROWTH: usize = 8;
+/// The moves that the search of a prefix may make for each of its moments.
+const MOVES_PER_PREFIX_MOMENT: u64 = 32;
+
+/// The operation at which a short prefix of a long subhistory of registers is not linearizable. A broken system usually
+/// shows that early, and the rest then need not be compiled. `None` proves nothing.
+fn early_violation<D: Compile>(
+    history: &History,
+    domain: &D,
+    moments: &Moments<'_>,
+    meter: &Meter<'_>,
+) -> Option<OpId> {
+    let mut length = SHORTEST_PREFIX;
+    while <D::Compiled<'_> as Machine>::COMMON && length * PREFIX_GROWTH <= moments.len() {
+        let packed = &moments.packed()[..length];
+        let complete: FxHashSet<OpId> = Moments::all(history, packed).completed().collect();
+        let mut problem = domain.compile(history, &Moments::some(history, packed, &complete));
+        // Distinct values are decided in one pass over the whole.
+        if unique_values::decide(&problem) != Blocks::NotApplicable {
+            return None;
+        }
+        match dfs::search(
+            &mut problem,
+            &mut meter.aside(MOVES_PER_PREFIX_MOMENT * length as u64),
+        ) {
+            Answer::Legal(_) => length *= PREFIX_GROWTH,
+            Answer::Illegal { furthest } => return Some(completed_at(&problem, furthest)),
+            Answer::Exhausted { .. } => return None,
+        }
+    }
+    None
 }
 
 /// The progress of a search whose furthest position in the moments was `furthest`.

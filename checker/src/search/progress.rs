@@ -6,21 +6,23 @@ use std::time::Duration;
 
 use crate::model::{Collection, Domain};
 
-static REPORT: OnceLock<fn(&str)> = OnceLock::new();
+type Report = fn(&str);
 
-/// The seconds before the first report. Each later report comes when the elapsed time has doubled.
-const FIRST_REPORT: u64 = 10;
+/// The seconds before the first report, and the function that gets the reports.
+static REPORT: OnceLock<(u64, Report)> = OnceLock::new();
 
-/// Makes every later check in this process report a search that has run for 10 seconds, and again whenever that time has
+/// Makes every later check in this process report a search that has run for `seconds`, and again whenever that time has
 /// doubled. The function gets one line that says how far the search has come and names a faster check. Only the first
 /// call has an effect.
-pub fn report_progress(report: fn(&str)) {
-    REPORT.get_or_init(|| report);
+pub fn report_progress(seconds: u64, report: fn(&str)) {
+    REPORT.get_or_init(|| (seconds, report));
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress {
     pub(super) percent: usize,
+    /// When the search reached this percentage, counted from the start of the check.
+    pub(super) since: Duration,
     pub(super) advice: &'static str,
 }
 
@@ -33,18 +35,21 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub(super) fn new(report: fn(&str)) -> Reporter {
+    pub(super) fn new(seconds: u64, report: fn(&str)) -> Reporter {
         Reporter {
             report,
-            due: AtomicU64::new(FIRST_REPORT),
+            due: AtomicU64::new(seconds),
         }
     }
 
     pub(super) fn installed() -> Option<Reporter> {
-        REPORT.get().copied().map(Reporter::new)
+        REPORT
+            .get()
+            .map(|&(seconds, report)| Reporter::new(seconds, report))
     }
 
-    pub(super) fn report_if_due(&self, elapsed: Duration, Progress { percent, advice }: Progress) {
+    pub(super) fn report_if_due(&self, elapsed: Duration, progress: Progress, stall_limit: Option<Duration>) {
+        let Progress { percent, advice, .. } = progress;
         let seconds = elapsed.as_secs();
         let next = |due| (seconds >= due).then_some(2 * seconds);
         if self
@@ -52,8 +57,12 @@ impl Reporter {
             .try_update(Ordering::Relaxed, Ordering::Relaxed, next)
             .is_ok()
         {
+            let end = match stall_limit {
+                Some(limit) => format!("the search ends after {} s without progress", limit.as_secs()),
+                None => "--time-limit ends the search".to_owned(),
+            };
             (self.report)(&format!(
-                "still searching after {seconds} s, {percent}% linearized; {advice}; --time-limit ends the search"
+                "still searching after {seconds} s, {percent}% linearized; {advice}; {end}"
             ));
         }
     }

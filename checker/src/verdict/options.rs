@@ -22,6 +22,8 @@ pub struct CheckOptions {
     pub cas_fail: Option<CasFail>,
     /// Give up after this long.
     pub time_limit: Option<Duration>,
+    /// Give up when the linearizability search has not gained a percent of a key's operations for this long.
+    pub stall_limit: Option<Duration>,
     /// Give up when the search holds more than this many bytes.
     pub memory_limit: Option<u64>,
     /// The number of threads. Default: one per processor.
@@ -75,6 +77,9 @@ pub enum Explain {
     Prefix,
     /// Report only the verdict and the key, without proof or explanation. For callers that check many histories.
     Nothing,
+    /// Like `Minimal`, but leave the slow part to [`explain_later`](crate::explain_later), so that the caller can report
+    /// the verdict first. Only for the linearizability of registers.
+    Later,
 }
 
 /// How to interpret a failed cas.

@@ -85,9 +85,7 @@ fn what_cannot_be_checked_exits_254() {
 fn options_decide_what_a_history_leaves_unspecified() {
     let folder = tempfile::tempdir().expect("a folder for a history");
     let path = folder.path().join("h.edn");
-    let history =
-        "{:process 0 :type :invoke :f :cas :value [0 1]}\n{:process 0 :type :fail :f :cas :value [0 1]}\n";
-    std::fs::write(&path, history).expect("the history can be written");
+    std::fs::write(&path, FAILED_CAS).expect("the history can be written");
     let path = path.display().to_string();
     assert_eq!(
         checker(&["check", &path]).status.code(),
@@ -116,8 +114,13 @@ fn written(name: &str, history: &str) -> (tempfile::TempDir, String) {
     (folder, path.display().to_string())
 }
 
-const FAILED_CAS: &str =
-    "{:process 0 :type :invoke :f :cas :value [0 1]}\n{:process 0 :type :fail :f :cas :value [0 1]}\n";
+const FAILED_CAS: &str = "{:process 0 :type :invoke :f :cas :value [0 1]}
+    {:process 0 :type :fail :f :cas :value [0 1]}
+    {:process 0 :type :invoke :f :write :value 2}
+    {:process 0 :type :ok :f :write :value 2}
+    {:process 0 :type :invoke :f :cas :value [0 1]}
+    {:process 0 :type :fail :f :cas :value [0 1]}
+";
 const STALE_TRANSACTION: &str = "{:process 0 :type :invoke :f :txn :value [[:append :x 1]]}\n\
     {:process 0 :type :ok :f :txn :value [[:append :x 1]]}\n\
     {:process 1 :type :invoke :f :txn :value [[:r :x nil]]}\n\
@@ -167,7 +170,11 @@ fn commands_that_check_take_the_same_options() {
     }
     let read = "{\"ordeal\":1,\"model\":\"register\"}\n\
         {\"index\":0,\"time\":1,\"process\":0,\"type\":\"invoke\",\"f\":\"get\",\"value\":null}\n\
-        {\"index\":1,\"time\":2,\"process\":0,\"type\":\"ok\",\"f\":\"get\",\"value\":5}\n";
+        {\"index\":1,\"time\":2,\"process\":0,\"type\":\"ok\",\"f\":\"get\",\"value\":5}\n\
+        {\"index\":2,\"time\":3,\"process\":0,\"type\":\"invoke\",\"f\":\"set\",\"value\":6}\n\
+        {\"index\":3,\"time\":4,\"process\":0,\"type\":\"ok\",\"f\":\"set\",\"value\":6}\n\
+        {\"index\":4,\"time\":5,\"process\":0,\"type\":\"invoke\",\"f\":\"get\",\"value\":null}\n\
+        {\"index\":5,\"time\":6,\"process\":0,\"type\":\"ok\",\"f\":\"get\",\"value\":6}\n";
     let (_folder, read) = written("read.jsonl", read);
     for (arguments, code) in [(&[][..], 1), (&["--init", "5"], 0)] {
         let output = checker(&[&["follow", "--idle", "0", &read], arguments].concat());
@@ -335,7 +342,7 @@ fn the_analysis_is_json() {
     assert_eq!(legal["valid"], true);
     assert_eq!(
         legal["witness"]["orders"][0]["order"].as_array().map(Vec::len),
-        Some(2)
+        Some(3)
     );
 }
 

@@ -192,11 +192,10 @@ fn ignored_argument_withholds_an_invalid_verdict() {
         1,
         "",
     );
-    for harmless in [
-        r#""latency":7"#,
-        r#""error":[]"#,
-        r#""error":{"code":0,"message":""}"#,
-    ] {
+    let timed = [("put", 1, 7), ("put", 2, 9), ("get", 1, 8)];
+    let timed = timed.map(|(op, value, latency)| json!({"op": op, "value": value, "latency": latency}));
+    assert_run(&[&in_sequence(timed)], "check a", 1, "");
+    for harmless in [r#""error":[]"#, r#""error":{"code":0,"message":""}"#] {
         assert_run(&[&put(harmless)], "check a", 1, "");
     }
 }

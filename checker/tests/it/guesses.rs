@@ -99,7 +99,7 @@ fn the_log_and_the_edn_of_a_run_get_the_same_proven_verdict() {
             "0 info cas [nil 2]; 1 do read nil -> 2; 1 do write 0; 1 do read nil -> 0",
             0,
         ),
-        ("0 do read nil -> 0; 0 do cas [0 1]", 0),
+        ("0 do read nil -> 0; 0 do cas [0 1]; 0 do cas [1 2]", 0),
         (NEEDS_ZERO, 0),
         ("0 do write 1; 1 fail cas [1 2]; 0 do read nil -> 1", 0),
         ("0 do read nil; 0 do read nil -> 0", 1),
@@ -143,14 +143,19 @@ fn sequential_consistency_and_multi_register_try_both_initial_values() {
     let own_order = "0 do read nil -> 1; 1 do write 0; 2 do cas [0 1]; 1 do read nil -> 0; 3 do cas [0 5]";
     assert_check(&edn(own_order), "-c sequential", 0, "initial value 0");
     let reads_zero = "0 do txn [[:read :x nil]] -> [[:read :x 0]]";
-    assert_proven(&edn(reads_zero), "", 0);
+    let reads_own = "0 do txn [[:write :x 1] [:read :x nil]] -> [[:write :x 1] [:read :x 1]]";
+    assert_proven(&edn(&format!("{reads_zero}; {reads_own}")), "", 0);
     assert_proven(&edn(&format!("0 do txn [[:write :x 1]]; {reads_zero}")), "", 1);
 }
 
 #[test]
 fn a_flag_is_named_only_if_it_changes_the_verdict() {
     for (script, flag, value) in [
-        ("0 do read nil -> 7; 0 do cas [7 8]", "--init", "7"),
+        (
+            "0 do read nil -> 7; 0 do cas [7 8]; 0 do cas [8 9]",
+            "--init",
+            "7",
+        ),
         (
             "0 do read nil -> 7; 0 do add 1; 0 do read nil -> 8",
             "--init",
@@ -182,7 +187,15 @@ fn a_flag_is_named_only_if_it_changes_the_verdict() {
     let failed_cas = log("0 do write 1; 1 fail cas [1 2]; 0 do read nil -> 1");
     assert_check(&failed_cas, "", 0, "warning: h: invalid with --cas-fail mismatch");
     assert_proven(&failed_cas, "--cas-fail mismatch", 1);
-    assert!(!assert_check(&log("0 do cas [nil 1]; 1 fail cas [3 2]"), "", 0, "").contains("warning"));
+    assert!(
+        !assert_check(
+            &log("0 do cas [nil 1]; 1 fail cas [3 2]; 1 do read nil -> 1"),
+            "",
+            0,
+            ""
+        )
+        .contains("warning")
+    );
 }
 
 #[test]
@@ -246,17 +259,28 @@ fn a_history_that_tested_nothing_is_unknown() {
         ("0 do write 1; 1 fail read nil", "no read succeeded"),
         ("0 do add \"a\"; 1 info read nil", "no read succeeded"),
         ("0 do enqueue 1", "no read succeeded"),
+        ("0 do acquire nil", "no read follows a write"),
+        ("0 do cas [nil 1]", "no read follows a write"),
         ("0 do txn [[:write 1 2]]", "no read succeeded"),
     ] {
         assert_check(&edn(script), "", 2, warning);
     }
-    // With a model, as Knossos needs it, the history keeps Knossos's verdict.
-    assert_check(
-        &edn("0 do write 1"),
-        "-q -m register",
-        0,
-        "warning: h: no read succeeded",
-    );
+    // Only the kinds of history that Knossos and elle-cli have published as valid keep that verdict.
+    for (script, model, code, reason) in [
+        (
+            "0 fail write 1",
+            "cas-register",
+            0,
+            "warning: h: no operation succeeded",
+        ),
+        ("0 do add 1", "counter", 0, "warning: h: no read succeeded"),
+        ("0 do write 1", "register", 2, "no read succeeded"),
+        ("0 fail write 1", "lin-kv", 2, "no operation succeeded"),
+        ("0 fail read [1 nil]", "cas-register", 2, "no operation succeeded"),
+        ("0 fail add 1", "counter", 2, "no operation succeeded"),
+    ] {
+        assert_check(&edn(script), &format!("-m {model}"), code, reason);
+    }
     assert_check(&jsonl("0 do write 1"), "-m register", 2, "no read succeeded");
     let stale = jsonl("0 do write 1; 0 do write 2; 1 do read nil -> 1");
     assert_check(&stale, "", 1, "");
@@ -268,8 +292,8 @@ fn a_history_that_tested_nothing_is_unknown() {
     );
     for script in [
         "0 do write 1; 1 do read nil -> 1",
-        "0 do acquire nil",
-        "0 do cas [nil 1]",
+        "0 do acquire nil; 0 do release nil",
+        "0 do cas [nil 1]; 0 do cas [1 2]",
     ] {
         assert_eq!(assert_check(&edn(script), "--quiet", 0, ""), "legal\th\n");
     }

@@ -308,8 +308,9 @@ fn merge_accepts_clients_without_a_completed_request() {
 fn merge_takes_the_flags_and_defaults_of_one_file() {
     let [write, cas] = ["a", "b"].map(|name| sample(&format!("merge-refuses-cas-fail/{name}.edn")));
     assert_proven(&[&write, &cas], "--merge-with b --cas-fail mismatch", 1, "");
+    let later = "{:process 1 :type :invoke :f :read :time 7}{:process 1 :type :ok :f :read :value 1 :time 8}";
     assert_run(
-        &[&write, &cas],
+        &[&write, &format!("{cas}{later}")],
         "check a --merge-with b -m cas-register",
         0,
         "invalid with --cas-fail mismatch",
@@ -325,7 +326,12 @@ fn merge_takes_the_flags_and_defaults_of_one_file() {
     assert_proven(&[log], "", 0, "");
     assert_proven(&[log, log], "--merge-with b", 0, "");
     // Equal times stay concurrent, and Jepsen's registers may start at 0.
-    assert_proven(&[&write, &read("0")], "--merge-with b", 0, "initial value 0");
+    assert_proven(
+        &[&write, &(read("0") + later)],
+        "--merge-with b",
+        0,
+        "initial value 0",
+    );
     assert_proven(&[&write, &read("0")], "--merge-with b --init nil", 1, "");
 }
 

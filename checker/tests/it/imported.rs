@@ -89,7 +89,7 @@ fn certain_responses_are_interpreted() {
         ("cas", json!([3, 4]), json!({"type": "ok", "value": false}), 1),
     ] {
         for history in after_write(f, &value, &end) {
-            assert_run(&[&history], "check a", code, "--literal-responses");
+            assert_run(&[&history], "check a", code, "are taken to mean");
             assert_run(&[&history], "check --literal-responses a", 1 - code, "");
             assert_run(&[&history], "check a -o r; verify-proof r a", 0, "");
             assert_run(&[&history], "convert a c.jsonl; check c.jsonl", code, "");
@@ -154,7 +154,6 @@ fn unclear_response_names_the_flag_that_reverses_the_verdict() {
 #[test]
 fn responses_that_change_nothing_get_no_warning() {
     for (f, value, error) in [
-        ("read", json!(null), "leader not found"),
         ("read", json!(null), "timeout"),
         ("cas", json!([4, 5]), "conflict"),
         ("cas", json!([3, 4]), "timeout"),
@@ -167,6 +166,13 @@ fn responses_that_change_nothing_get_no_warning() {
         );
         assert!(!assert_run(&[&history], "check a", 0, "").contains("--"));
     }
+    let refused = crate::harnesses::in_sequence([
+        json!({"op": "put", "value": 1}),
+        json!({"op": "put", "value": 2, "status": "fail", "error": "leader not found"}),
+        json!({"op": "get", "status": "fail", "error": "leader not found"}),
+        json!({"op": "get", "value": 1}),
+    ]);
+    assert!(!assert_run(&[&refused], "check a", 0, "").contains("--"));
     let [history, _] = after_write("read", &json!(null), &json!({"error": "no such key"}));
     let own = format!("{}\n{history}", json!({"ordeal": 1, "model": "register"}));
     assert!(!assert_run(&[&own], "check a", 0, "").contains("--"));

@@ -89,7 +89,9 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
             }
             (f, ..) => return Err(format!("line {}: unknown function {f}", operation.line()).into()),
         };
-        let returned = operation.completed_at().filter(|_| operation.outcome() != Outcome::Info);
+        let returned = operation
+            .completed_at()
+            .filter(|_| operation.outcome() != Outcome::Info);
         operations.push(Operation {
             client_id: operation.process().0,
             input: (number(&mut keys, operation.key().unwrap_or_default()), call),

@@ -9,7 +9,8 @@ use super::{Builder, RawEvent};
 use crate::history::pool::{Pool, Word, is_scan};
 use crate::history::repeats::{recover_request, writes};
 use crate::history::{
-    Event, EventKind, Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Place, Process, ProcessId,
+    Event, EventKind, Flaw, History, HistoryError, Layout, Nanos, OpId, Operation, Outcome, Place, Process,
+    ProcessId,
 };
 use crate::sort::ColdSort;
 
@@ -191,6 +192,7 @@ impl Irregular {
         }
         if completions_only {
             history.scale = None;
+            history.layout = Layout::Completions;
             entries = with_invocations(&history, &entries);
             history.notes.push(
                 "the history has no invocations; each operation may have begun as soon as the previous one of \
@@ -393,12 +395,9 @@ pub(in crate::history) fn reordered(history: History) -> Result<History, History
 
 /// Builds a new history from `entries`, in that order.
 fn rebuild(mut old: History, entries: &[Entry], renumber: bool) -> Result<History, HistoryError> {
-    let mut builder = Builder::new(old.header.clone(), old.form, old.file.clone());
+    let mut builder = Builder::like(&old);
     builder.history.pool = std::mem::take(&mut old.pool);
     builder.history.notes = std::mem::take(&mut old.notes);
-    builder.history.lacks_sessions = old.lacks_sessions.take();
-    (builder.history.merged_form, builder.history.rules) = (old.merged_form, old.rules);
-    (builder.history.scale, builder.history.split) = (old.scale, old.split);
     let mut other = std::mem::take(&mut old.other);
     for entry in entries {
         let index = if renumber {
@@ -420,6 +419,11 @@ fn rebuild(mut old: History, entries: &[Entry], renumber: bool) -> Result<Histor
             }
         };
         builder.push(event)?;
+        if let What::Invocation(op) = entry.what
+            && let Some(labels) = old.operation(op).record_labels()
+        {
+            builder.label_last(labels.clone());
+        }
         builder.keep_other(index, other.remove(&entry.index).unwrap_or_default());
     }
     builder.finish()

@@ -3,6 +3,8 @@
 //! Events are added to the history as they are read, so the file is never held in memory. They are buffered only
 //! if their indexes show that the file is out of order.
 
+mod fast;
+mod lines;
 pub(super) mod parser;
 
 use std::io::Read;
@@ -56,7 +58,8 @@ pub(super) fn begins_with_event(first: &[u8]) -> bool {
 
 /// Reads a whole stream. The order is that of the indexes where every event has one, else that of the file.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
-    let (memory_limit, options) = (from.options.memory(), from.options.clone());
+    let memory_limit = from.options.memory();
+    let options = from.options.clone();
     let mut parser = Parser::new(from);
     let to_error = |stop| stopped(&name, stop);
     let comment = parser.first_comment().map_err(to_error)?;
@@ -77,6 +80,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     let mut line = Line {
         builder: Builder::new(header.unwrap_or_default(), Form::Edn, name.clone()),
         name: &name,
+        tuples,
         read: 0,
         same: 0,
         log: Log::Unseen,
@@ -89,16 +93,19 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     line.builder.irregular.allows_completions_only = !converted;
     parser.keeps_floats = converted;
     let close = parser.open_events().map_err(to_error)?;
+    let mut is_first = true;
     while let Some(spot) = parser.next_event(close).map_err(to_error)? {
-        let Some(event) = event(&mut parser, spot, tuples, &options).map_err(to_error)? else {
-            line.builder.skip_marker(spot.line);
-            continue;
-        };
-        let begins = event.event.kind == EventKind::Invoke && event.event.process != Process::Nemesis;
-        refuse_unsplit(tuples, begins, &event.event.f, &event.event.value)
-            .map_err(|flaw| malformed(&name, spot, flaw))?;
-        line.join(event, spot)?;
-        line.builder.check_memory(spot.line)?;
+        line.add(
+            event(&mut parser, spot, tuples, &options).map_err(to_error)?,
+            spot,
+        )?;
+        // The first event shows the syntax, and whether each event may have a line of its own.
+        if std::mem::take(&mut is_first) {
+            parser.peek().map_err(to_error)?;
+            if parser.spot().line == spot.line + 1 {
+                lines::read(&mut parser, &mut line, &options)?;
+            }
+        }
     }
     let is_log = line.log == Log::Lines && tuples == Tuples::Values && !converted;
     let is_unindexed_json =
@@ -116,7 +123,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
             .filter(|it| it.process != Process::Nemesis)
             .is_sorted_by_key(|it| it.time)
     };
-    if is_unindexed_json && options.rules == ImportRules::Current && is_unordered() {
+    if is_unindexed_json && options.rules >= ImportRules::Release07 && is_unordered() {
         let notes = [
             history.notes.clone(),
             vec!["time goes backwards; events have no index and are ordered by time".to_owned()],
@@ -154,6 +161,7 @@ fn malformed(name: &Option<String>, spot: Spot, flaw: Flaw) -> HistoryError {
 struct Line<'a> {
     builder: Builder,
     name: &'a Option<String>,
+    tuples: Tuples,
     /// How many events were read.
     read: u64,
     /// The number of leading events whose index equals their position.
@@ -175,13 +183,8 @@ enum Log {
     Other,
 }
 
-/// Whether an event fits a key-value log: a get, put or append of a string, with a key. Only an `ok` event must
-/// have a value.
-fn is_log_line(event: &Event) -> bool {
-    let is_text = event.value.as_str().is_some();
-    let says = is_text || event.value.is_nil() && event.kind != EventKind::Ok;
-    says && event.key.is_some() && matches!(&*event.f, "get" | "put" | "append")
-}
+/// Among this many function names, a linear search is faster than hashing.
+const FEW_NAMES: usize = 16;
 
 /// How the order of the file relates to the order of the indexes.
 enum Order {
@@ -214,7 +217,96 @@ enum Buffered {
 }
 
 impl Line<'_> {
-    /// Takes the next event of the file.
+    /// Takes the next map of the file: an event, or `None` for one that only marks a phase of the test.
+    fn add(&mut self, numbered: Option<Numbered>, spot: Spot) -> Result<(), HistoryError> {
+        let Some(numbered) = numbered else {
+            self.builder.skip_marker(spot.line);
+            return Ok(());
+        };
+        let event = &numbered.event;
+        let begins = event.kind == EventKind::Invoke && event.process != Process::Nemesis;
+        refuse_unsplit(self.tuples, begins, &event.f, &event.value)
+            .map_err(|flaw| malformed(self.name, spot, flaw))?;
+        self.join(numbered, spot)?;
+        self.builder.check_memory(spot.line)
+    }
+
+    /// Whether [`Line::add_plain`] can take the next event, which has this index. `has_rare_fields` says whether it has
+    /// a field that [`Buffered::Plain`] lacks.
+    #[inline(always)]
+    fn takes_plain(&self, index: Option<u64>, has_rare_fields: bool) -> bool {
+        self.valueless.is_empty()
+            && match self.order {
+                Order::Same => index == Some(self.read),
+                Order::File(_) => index.is_none(),
+                Order::Waiting(_) => index.is_some() && !has_rare_fields,
+            }
+    }
+
+    /// Takes a client's event that has a value, and that changes nothing about how the file is ordered.
+    #[inline(always)]
+    fn add_plain(&mut self, mut event: RawEvent<'_>, spot: Spot) -> Result<(), HistoryError> {
+        self.has_invocations |= event.kind == EventKind::Invoke;
+        if self.log != Log::Other {
+            let is_text = self.builder.history.pool.text(event.value).is_some();
+            self.see_log_line(
+                event.kind,
+                event.f,
+                event.key != Word::ABSENT,
+                is_text,
+                event.value == Word::NIL,
+            );
+        }
+        let number = self.read;
+        self.read += 1;
+        match &mut self.order {
+            Order::Same => self.same += 1,
+            Order::File(_) => event.index = Some(number),
+            Order::Waiting(all) => {
+                self.builder.unpooled += size_of::<Waiting>() + event.f.len();
+                let known = self
+                    .names
+                    .iter()
+                    .take(FEW_NAMES)
+                    .position(|name| **name == *event.f);
+                let f = known.unwrap_or_else(|| self.names.insert_full(Name::from(event.f.to_owned())).0);
+                let RawEvent {
+                    time,
+                    process,
+                    kind,
+                    key,
+                    value,
+                    ..
+                } = event;
+                all.push(Waiting {
+                    spot,
+                    index: event.index.unwrap_or(number),
+                    event: Buffered::Plain {
+                        time,
+                        process,
+                        kind,
+                        f: f as u32,
+                        key,
+                        value,
+                    },
+                });
+                return Ok(());
+            }
+        }
+        self.builder
+            .push(event)
+            .map(drop)
+            .map_err(|error| at(error, spot))
+    }
+
+    /// Notes whether a client's event fits a key-value log: a get, put or append of a string, with a key. Only an `ok`
+    /// event must have a value.
+    fn see_log_line(&mut self, kind: EventKind, f: &str, has_key: bool, is_text: bool, is_nil: bool) {
+        let says = is_text || is_nil && kind != EventKind::Ok;
+        let fits = self.log != Log::Other && says && has_key && matches!(f, "get" | "put" | "append");
+        self.log = if fits { Log::Lines } else { Log::Other };
+    }
+
     fn join(&mut self, numbered: Numbered, spot: Spot) -> Result<(), HistoryError> {
         let Numbered {
             mut event,
@@ -229,12 +321,16 @@ impl Line<'_> {
         if !has_value || !self.valueless.is_empty() {
             self.require_value(&event, has_value, spot)?;
         }
-        self.log = match self.log {
-            // Nemesis events do not affect the format detection.
-            same if event.process == Process::Nemesis => same,
-            Log::Unseen | Log::Lines if is_log_line(&event) => Log::Lines,
-            _ => Log::Other,
-        };
+        if event.process != Process::Nemesis {
+            let is_text = event.value.as_str().is_some();
+            self.see_log_line(
+                event.kind,
+                &event.f,
+                event.key.is_some(),
+                is_text,
+                event.value.is_nil(),
+            );
+        }
         let number = self.read;
         self.read += 1;
         match &mut self.order {
@@ -472,7 +568,7 @@ fn event<R: Read>(
             }
         }
     }
-    let has_synonyms = options.rules == ImportRules::Current && !parser.keeps_floats;
+    let has_synonyms = options.rules >= ImportRules::Release07 && !parser.keeps_floats;
     if has_synonyms {
         let mut synonym = |role| take_synonym(&mut event.other, |it| it == role);
         kind = kind.or_else(|| synonym(Role::Type));

@@ -81,7 +81,57 @@ impl Stop {
     }
 }
 
+impl Parser<io::Empty> {
+    /// Starts again, with `line` as the whole input. `number` is that of the line.
+    pub(super) fn restart(&mut self, line: &[u8], number: u64, syntax: Syntax) {
+        let mut held = std::mem::take(&mut self.held);
+        held.clear();
+        held.extend_from_slice(line);
+        self.resume(held, number);
+        self.ended = true;
+        self.defect = None;
+        self.json = syntax.json;
+        self.keeps_floats = syntax.keeps_floats;
+    }
+}
+
+/// The rules by which a parser reads, as far as it knows them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Syntax {
+    pub(super) json: Option<bool>,
+    keeps_floats: bool,
+}
+
 impl<R: Read> Parser<R> {
+    pub(super) fn syntax(&self) -> Syntax {
+        Syntax {
+            json: self.json,
+            keeps_floats: self.keeps_floats,
+        }
+    }
+
+    /// Gives up the input that is not parsed yet: what is buffered, and then the stream. The part of the current line
+    /// that was parsed is replaced by spaces. Call [`Parser::resume`] before parsing on.
+    pub(super) fn lend(&mut self) -> (Vec<u8>, &mut R) {
+        let mut rest = vec![b' '; self.spot().column as usize - 1];
+        rest.extend_from_slice(&self.held[self.at..]);
+        (rest, &mut self.from)
+    }
+
+    /// Goes on at the beginning of line `number`, with `rest` and then the stream.
+    pub(super) fn resume(&mut self, rest: Vec<u8>, number: u64) {
+        self.held = rest;
+        self.at = 0;
+        self.counted = 0;
+        self.passed = 0;
+        self.ended = false;
+        self.spot = Spot {
+            line: number,
+            column: 1,
+        };
+        self.begin();
+    }
+
     pub(crate) fn new(from: R) -> Parser<R> {
         Parser {
             from,

@@ -4,129 +4,12 @@
 //! which handles all of JSON and reports errors. Every line that the fast parser accepts gives the same result in
 //! the general parser; a test compares them.
 
-use std::num::NonZeroU32;
-
-use super::cursor::Cursor;
 use super::fields::must_say_value;
-use crate::history::{EventKind, Packer, Pool, Word, has_steps, hash_text, is_scan};
-
-/// A value parsed without the history's pool. Its indexes refer to the [`Parsed`] that contains it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cell {
-    Absent,
-    /// Nil or a small integer.
-    Word(Word),
-    Text(u32),
-    Pair(u32),
-    /// The steps of a transaction, by their offset.
-    Steps(u32),
-}
-
-/// A string without escapes.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Text {
-    pub(super) start: u32,
-    pub(super) end: u32,
-    pub(super) hash: u64,
-}
-
-/// The index of a name in its block's name table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NameId(u32);
-
-/// A client event. Millions of these pass from one thread to another, so the rare fields are stored separately to
-/// keep it small.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct PlainLine {
-    pub(super) index: Option<u64>,
-    pub(super) time: Option<u64>,
-    pub(super) process: u64,
-    pub(super) key: Cell,
-    pub(super) value: Cell,
-    pub(super) f: NameId,
-    pub(super) kind: EventKind,
-    /// The 1-based index of its rare fields, if it has any.
-    rest: Option<NonZeroU32>,
-}
-
-/// The fields that only some events have.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Rest {
-    pub(super) error: Option<NameId>,
-    pub(super) current: Cell,
-    pub(super) rev: Option<i64>,
-    pub(super) node: Option<NameId>,
-    pub(super) intended: Option<u64>,
-}
-
-const NOTHING: Rest = Rest {
-    error: None,
-    current: Cell::Absent,
-    rev: None,
-    node: None,
-    intended: None,
-};
-
-/// The values and names of the lines of one block.
-#[derive(Debug)]
-pub(super) struct Cells {
-    pub(super) texts: Vec<Text>,
-    pub(super) pairs: Vec<(Cell, Cell)>,
-    steps: Packer,
-    names: Vec<String>,
-    /// A hash table of short names, packed as by [`Cursor::short`]. A linear search would cause branch
-    /// mispredictions.
-    short: Box<[(u64, NameId); 256]>,
-    rests: Vec<Rest>,
-}
-
-/// How many of the most recent names are searched for a match.
-const NAMES_SEARCHED: usize = 32;
-const NO_NAME: (u64, NameId) = (0, NameId(0));
-
-impl Default for Cells {
-    fn default() -> Cells {
-        Cells {
-            texts: Vec::new(),
-            pairs: Vec::new(),
-            steps: Packer::default(),
-            names: Vec::new(),
-            short: Box::new([NO_NAME; 256]),
-            rests: Vec::new(),
-        }
-    }
-}
+use crate::history::{EventKind, Packer, Word, has_steps, is_scan};
+use crate::read::cells::{Cell, Cells, NOTHING, NameId, PlainLine, Rest, once};
+use crate::read::cursor::Cursor;
 
 impl Cells {
-    pub(super) fn clear(&mut self) {
-        self.texts.clear();
-        self.pairs.clear();
-        self.steps.clear();
-        self.names.clear();
-        self.short.fill(NO_NAME);
-        self.rests.clear();
-    }
-
-    #[inline]
-    pub(super) fn name(&self, id: NameId) -> &str {
-        &self.names[id.0 as usize]
-    }
-
-    /// Copies the steps of a transaction into a pool.
-    #[inline(never)]
-    pub(super) fn add_steps(&self, at: u32, pool: &mut Pool) -> Word {
-        pool.add_packed(self.steps.get(at as usize))
-    }
-
-    /// The rare fields of a line.
-    #[inline]
-    pub(super) fn rest(&self, line: &PlainLine) -> &Rest {
-        match line.rest {
-            Some(number) => &self.rests[number.get() as usize - 1],
-            None => &NOTHING,
-        }
-    }
-
     /// Parses the line at `start` and returns it with its end offset. `None` if it needs the general parser.
     #[inline]
     pub(super) fn line(&mut self, bytes: &[u8], start: usize) -> Option<(PlainLine, usize)> {
@@ -191,12 +74,6 @@ impl Cells {
             rest.intended = Some(at.unsigned()?);
         }
         Some(rest)
-    }
-
-    #[inline]
-    fn keep(&mut self, rest: Rest) -> Option<NonZeroU32> {
-        self.rests.push(rest);
-        NonZeroU32::new(self.rests.len() as u32)
     }
 
     #[inline(never)]
@@ -279,24 +156,9 @@ impl Cells {
         let Some((short, end)) = at.short() else {
             return Some(self.number(at.text()?));
         };
-        // Fibonacci hashing (Knuth, volume 3, section 6.4).
-        let slot = (short.swap_bytes().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as usize;
-        if self.short[slot].0 != short {
-            self.short[slot] = (short, self.number(at.text()?));
-        }
+        let name = self.short_name(short, || at.text())?;
         *at = end;
-        Some(self.short[slot].1)
-    }
-
-    #[inline(never)]
-    fn number(&mut self, found: &str) -> NameId {
-        let recent = self.names.len().saturating_sub(NAMES_SEARCHED);
-        let known = self.names[recent..].iter().position(|name| name == found);
-        let place = known.map_or(self.names.len(), |place| recent + place);
-        if known.is_none() {
-            self.names.push(found.to_owned());
-        }
-        NameId(place as u32)
+        Some(name)
     }
 
     /// Parses the steps of a transaction, and returns the cursor after them. Each step must start with a string and
@@ -329,13 +191,7 @@ impl Cells {
         let second = self.single(at)?;
         at.pass_space();
         at.take(b']')?;
-        if let (Cell::Word(first), Cell::Word(second)) = (first, second)
-            && let Some(pair) = Word::pair(first, second)
-        {
-            return Some(Cell::Word(pair));
-        }
-        self.pairs.push((first, second));
-        Some(Cell::Pair(self.pairs.len() as u32 - 1))
+        Some(self.pair(first, second))
     }
 
     #[inline(always)]
@@ -343,11 +199,7 @@ impl Cells {
         match at.peek()? {
             b'"' => {
                 let start = at.place() + 1;
-                let text = at.text()?;
-                let hash = hash_text(text);
-                let (start, end) = (start as u32, (start + text.len()) as u32);
-                self.texts.push(Text { start, end, hash });
-                Some(Cell::Text(self.texts.len() as u32 - 1))
+                Some(self.text(start, at.text()?))
             }
             b'n' => at.passes(b"null").then_some(Cell::Word(Word::NIL)),
             _ => Word::small(at.signed()?).map(Cell::Word),
@@ -441,15 +293,6 @@ fn pack_single(at: &mut Cursor<'_>, out: &mut Packer) -> Option<()> {
     Some(())
 }
 
-/// Sets a field. Returns `None` for a duplicate, which is left to the general parser.
-fn once<T>(field: &mut Option<T>, found: T) -> Option<()> {
-    if field.is_some() {
-        return None;
-    }
-    *field = Some(found);
-    Some(())
-}
-
 #[inline(always)]
 fn kind_at(at: &mut Cursor<'_>) -> Option<EventKind> {
     if at.passes(br#""invoke""#) {
@@ -469,7 +312,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::history::{Event, Process, ProcessId, Value};
+    use crate::history::{Event, Pool, Process, ProcessId, Value};
     use crate::read::jsonl::fields::Fields;
 
     fn value(cells: &Cells, bytes: &[u8], cell: Cell) -> Option<Value> {

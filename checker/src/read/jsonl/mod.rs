@@ -1,35 +1,23 @@
 //! The reader of Ordeal's JSON Lines format: a header line, then one event per line.
-//!
-//! Blocks of lines are parsed in parallel, and one thread assembles them in order. Errors therefore have the same
-//! line and message as in a sequential read.
 
-mod blocks;
 mod clock;
-mod cursor;
 mod fast;
 mod fields;
 mod json;
 mod parsed;
 
-use std::io;
-use std::sync::Mutex;
-
-use rayon::prelude::*;
-
+use super::blocks::{Block, Blocks, Next};
 use super::source::Source;
 use super::stamp::Stamp;
 use super::{Renames, malformed, unreadable};
 use crate::history::{
-    Builder, Event, EventKind, FORM_VERSION, Flaw, Form, Header, History, HistoryError, ImportRules, Nanos,
-    OrderBy, Pool, Process, ProcessId, RawEvent, Value, Word,
+    Builder, Event, EventKind, FORM_VERSION, Flaw, Form, Header, History, HistoryError, ImportRules, OrderBy,
+    Pool, Process, ProcessId, RawEvent, Value,
 };
-use crate::sort::ColdSort;
-use blocks::{Block, Blocks};
 pub(crate) use clock::Clock;
-use fast::{Cell, PlainLine};
 use fields::Fields;
 pub(super) use fields::in_lower_case;
-use parsed::{Parsed, ParsedLine};
+use parsed::{Json, Parsed, ParsedLine};
 
 /// Reads a whole history. A truncated last line, such as a killed run leaves, is skipped.
 pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
@@ -130,16 +118,11 @@ impl Sink for Builder {
 /// Reads JSON Lines and feeds the events to a sink.
 #[derive(Debug)]
 pub(crate) struct JsonLines<'a> {
-    blocks: Blocks<'a>,
-    /// The first block, and the offset of its first event.
-    first: Option<(Block, usize)>,
+    blocks: Blocks<Source<'a>>,
+    /// The first block, from its first event on.
+    first: Option<Block>,
     feeder: Feeder,
 }
-
-/// The number of blocks per thread in a batch.
-const BLOCKS_PER_THREAD: usize = 3;
-/// A batch stops growing at this many bytes, which matters when lines are very long.
-const BATCH_BYTES: usize = 32 << 20;
 
 impl<'a> JsonLines<'a> {
     /// Creates a reader. `name` is used in error messages.
@@ -151,16 +134,20 @@ impl<'a> JsonLines<'a> {
                 line: 0,
                 clock: Clock::NotSeen,
                 is_foreign: false,
-                has_synonyms: source.options.rules == ImportRules::Current,
+                has_synonyms: source.options.rules >= ImportRules::Release07,
                 renames: source.options.renames.clone(),
             },
-            blocks: Blocks::new(source),
+            blocks: Blocks::new(Vec::new(), source),
         }
     }
 
     /// Reads the header, if there is one. Must be called exactly once, before anything else.
     pub(crate) fn header(&mut self) -> Result<Option<Header>, HistoryError> {
-        while let Some(block) = self.next_block(Vec::new())? {
+        while let Some(mut block) = self.next_block()? {
+            if block.too_long {
+                self.first = Some(block);
+                return Ok(None);
+            }
             let mut from = 0;
             while from < block.bytes.len() {
                 let rest = &block.bytes[from..];
@@ -176,15 +163,12 @@ impl<'a> JsonLines<'a> {
                     self.feeder.is_foreign = header.is_none();
                     self.feeder.has_synonyms &= header.is_none();
                     self.feeder.clock = Clock::of_first(&block.bytes[from..]);
-                    self.first = Some((block, from));
+                    block.bytes.drain(..from);
+                    self.first = Some(block);
                     return Ok(header);
                 }
                 self.feeder.line += 1;
                 from += end + 1;
-            }
-            if block.too_long {
-                self.first = Some((block, 0));
-                return Ok(None);
             }
         }
         Ok(None)
@@ -192,8 +176,10 @@ impl<'a> JsonLines<'a> {
 
     /// The fields of the first event, unless its line is long or malformed.
     fn first_event(&self) -> Option<Fields> {
-        let (block, from) = self.first.as_ref()?;
-        let lines = block.bytes[*from..]
+        let lines = self
+            .first
+            .as_ref()?
+            .bytes
             .split(|&byte| byte == b'\n')
             .take_while(|line| line.len() < 1 << 20);
         let mut events = lines.filter_map(|line| Fields::read(line).ok());
@@ -209,59 +195,16 @@ impl<'a> JsonLines<'a> {
     /// # Errors
     /// The error of the first line that is not an event or that the sink rejects.
     pub(crate) fn feed(mut self, sink: &mut impl Sink) -> Result<(), HistoryError> {
-        let Some((block, from)) = self.first.take() else {
-            return Ok(());
-        };
-        let mut batch = vec![Parsed::from(block, from, Parsed::default())];
-        // Starting the threads would take longer than reading a short history.
-        if self.blocks.is_empty() {
-            return self.feeder.all(batch, sink).map(drop);
-        }
-        let mut rooms = Vec::new();
-        while !batch.is_empty() {
-            let (next, put) = rayon::join(
-                || next_batch(&mut self.blocks, std::mem::take(&mut rooms)),
-                || self.feeder.all(batch, sink),
-            );
-            rooms = put?;
-            batch = next.map_err(|error| unreadable(self.feeder.name.as_deref(), error))?;
-            if sink.is_done() {
-                break;
-            }
-        }
-        Ok(())
+        let name = self.feeder.name.clone();
+        let consume = |block: &Block, parsed: &mut Parsed| self.feeder.block(block, parsed, sink);
+        self.blocks.parse_all(self.first, name.as_deref(), &Json, consume)
     }
 
-    fn next_block(&mut self, room: Vec<u8>) -> Result<Option<Block>, HistoryError> {
+    fn next_block(&mut self) -> Result<Option<Block>, HistoryError> {
         self.blocks
-            .next(room)
+            .next(Vec::new())
             .map_err(|error| unreadable(self.feeder.name.as_deref(), error))
     }
-}
-
-/// Reads and parses the next blocks, and returns them in order. Each thread reads the block that it parses, for
-/// cache locality.
-fn next_batch(blocks: &mut Blocks<'_>, mut rooms: Vec<Parsed>) -> io::Result<Vec<Parsed>> {
-    rooms.resize_with(BLOCKS_PER_THREAD * rayon::current_num_threads(), Parsed::default);
-    let blocks = Mutex::new((0, blocks, 0));
-    let next = |mut room: Parsed| {
-        let (number, block) = {
-            let mut source = blocks.lock().expect("reading does not panic");
-            let (count, blocks, bytes) = &mut *source;
-            if *bytes >= BATCH_BYTES {
-                return Ok(None);
-            }
-            let block = blocks.next(std::mem::take(&mut room.bytes))?;
-            *count += 1;
-            *bytes += block.as_ref().map_or(0, |block| block.bytes.len());
-            (*count, block)
-        };
-        Ok(block.map(|block| (number, Parsed::from(block, 0, room))))
-    };
-    let parsed: io::Result<Vec<Option<(usize, Parsed)>>> = rooms.into_par_iter().map(next).collect();
-    let mut parsed: Vec<(usize, Parsed)> = parsed?.into_iter().flatten().collect();
-    parsed.cold_sort_by_key(|&(number, _)| number);
-    Ok(parsed.into_iter().map(|(_, parsed)| parsed).collect())
 }
 
 /// Puts parsed lines into a sink, one after another.
@@ -279,67 +222,38 @@ struct Feeder {
 }
 
 impl Feeder {
-    /// Feeds a batch to the sink, and returns its buffers for reuse.
-    fn all(&mut self, batch: Vec<Parsed>, sink: &mut impl Sink) -> Result<Vec<Parsed>, HistoryError> {
-        let mut rooms = Vec::with_capacity(batch.len());
-        for mut parsed in batch {
-            let mut lines = std::mem::take(&mut parsed.lines);
-            for (number, parsed_line) in lines.drain(..) {
-                let line = self.line + u64::from(number);
-                match parsed_line {
-                    ParsedLine::Plain(plain) => self.plain(&parsed, plain, line, sink)?,
-                    ParsedLine::Odd(fields) => self.odd(*fields, line, sink)?,
-                }
-                if sink.is_done() {
-                    return Ok(rooms);
-                }
-            }
-            parsed.lines = lines;
-            if let Some((number, flaw)) = parsed.flaw.take() {
-                return Err(malformed(
-                    self.name.as_deref(),
-                    self.line + u64::from(number),
-                    flaw,
-                ));
-            }
-            self.line += parsed.count;
-            sink.check_memory(self.line)?;
-            rooms.push(parsed.into_room());
-        }
-        Ok(rooms)
-    }
-
-    #[inline(always)]
-    fn plain(
+    fn block(
         &mut self,
-        parsed: &Parsed,
-        plain: PlainLine,
-        line: u64,
+        block: &Block,
+        parsed: &mut Parsed,
         sink: &mut impl Sink,
-    ) -> Result<(), HistoryError> {
-        let time = self.time(plain.time, line)?;
-        let pool = sink.pool();
-        let rest = parsed.cells.rest(&plain);
-        let key = match word(parsed, plain.key, pool) {
-            Word::ABSENT => Word::ABSENT,
-            key => pool.settled(key),
-        };
-        let (value, current) = (word(parsed, plain.value, pool), word(parsed, rest.current, pool));
-        sink.push(RawEvent {
-            line,
-            index: plain.index,
-            time,
-            process: ProcessId(plain.process),
-            kind: plain.kind,
-            f: self.renames.apply(parsed.cells.name(plain.f)),
-            key,
-            value,
-            error: rest.error.map(|error| parsed.cells.name(error)),
-            current,
-            rev: rest.rev,
-            node: rest.node.map(|node| parsed.cells.name(node)),
-            intended: rest.intended.map(Nanos),
-        })
+    ) -> Result<Next, HistoryError> {
+        for (number, parsed_line) in parsed.lines.drain(..) {
+            let line = self.line + u64::from(number);
+            match parsed_line {
+                ParsedLine::Plain(plain) => {
+                    let time = self.clock.time(plain.time, line);
+                    let time = time.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))?;
+                    let event = parsed.cells.event(&block.bytes, &plain, line, sink.pool());
+                    let f = self.renames.apply(event.f);
+                    sink.push(RawEvent { time, f, ..event })?;
+                }
+                ParsedLine::Odd(fields) => self.odd(*fields, line, sink)?,
+            }
+            if sink.is_done() {
+                return Ok(Next::StopAt(block.bytes.len()));
+            }
+        }
+        if let Some((number, flaw)) = parsed.flaw.take() {
+            return Err(malformed(
+                self.name.as_deref(),
+                self.line + u64::from(number),
+                flaw,
+            ));
+        }
+        self.line += parsed.count;
+        sink.check_memory(self.line)?;
+        Ok(Next::Continue)
     }
 
     fn odd(&mut self, mut fields: Fields, line: u64, sink: &mut impl Sink) -> Result<(), HistoryError> {
@@ -373,38 +287,6 @@ impl Feeder {
             line,
         )
     }
-
-    #[inline(always)]
-    fn time(&mut self, time: Option<u64>, line: u64) -> Result<Nanos, HistoryError> {
-        let time = self.clock.time(time, line);
-        time.map_err(|flaw| malformed(self.name.as_deref(), line, flaw))
-    }
-}
-
-/// Interns a cell in a pool.
-#[inline(always)]
-fn word(parsed: &Parsed, cell: Cell, pool: &mut Pool) -> Word {
-    match cell {
-        Cell::Absent => Word::ABSENT,
-        Cell::Word(word) => word,
-        Cell::Text(at) => text(parsed, at, pool),
-        Cell::Pair(at) => pair(parsed, at, pool),
-        Cell::Steps(at) => parsed.cells.add_steps(at, pool),
-    }
-}
-
-fn text(parsed: &Parsed, at: u32, pool: &mut Pool) -> Word {
-    let text = parsed.cells.texts[at as usize];
-    let bytes = &parsed.bytes[text.start as usize..text.end as usize];
-    let string = std::str::from_utf8(bytes).expect("looked at when it was understood");
-    pool.add_hashed_text(string, text.hash)
-}
-
-#[inline(never)]
-fn pair(parsed: &Parsed, at: u32, pool: &mut Pool) -> Word {
-    let (first, second) = parsed.cells.pairs[at as usize];
-    let (first, second) = (word(parsed, first, pool), word(parsed, second, pool));
-    pool.add_pair(first, second)
 }
 
 /// The header, if the line is one rather than an event.

@@ -1,9 +1,9 @@
 //! A parsed block of lines.
 
-use super::blocks::Block;
-use super::fast::{Cells, PlainLine};
 use super::fields::Fields;
 use crate::history::Flaw;
+use crate::read::blocks::{Block, Parse};
+use crate::read::cells::{Cells, PlainLine};
 use crate::read::limits::{MOST_VALUES, TOO_MANY_VALUES};
 
 /// A parsed line.
@@ -17,7 +17,6 @@ pub(super) enum ParsedLine {
 /// The non-blank lines of a block, up to the first malformed one.
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
-    pub(super) bytes: Vec<u8>,
     /// Each line with its number, counted from 1 where the block begins.
     pub(super) lines: Vec<(u32, ParsedLine)>,
     pub(super) cells: Cells,
@@ -27,57 +26,45 @@ pub(super) struct Parsed {
     pub(super) count: u64,
 }
 
-impl Parsed {
-    /// Resets this block so that its buffers can be reused. `bytes` is not cleared, only overwritten later.
-    pub(super) fn into_room(mut self) -> Parsed {
-        self.lines.clear();
-        self.cells.clear();
-        Parsed {
-            bytes: self.bytes,
-            lines: self.lines,
-            cells: self.cells,
-            flaw: None,
-            count: 0,
-        }
-    }
+/// The format JSON Lines.
+pub(super) struct Json;
 
-    /// Parses a block from offset `from`, reusing the buffers of `room`.
-    pub(super) fn from(block: Block, from: usize, room: Parsed) -> Parsed {
-        let mut parsed = Parsed {
-            bytes: block.bytes,
-            ..room
-        };
-        if block.too_long {
-            let flaw = Flaw::TooMuch("the line exceeds the limit of 64 MiB; write one event per line");
-            parsed.flaw = Some((1, flaw));
-            return parsed;
-        }
-        let mut start = from;
-        while start < parsed.bytes.len() && parsed.flaw.is_none() {
+impl Parse for Json {
+    type Parsed = Parsed;
+
+    fn parse(&self, block: &Block, parsed: &mut Parsed) {
+        parsed.lines.clear();
+        parsed.cells.clear();
+        parsed.count = 0;
+        let too_long = Flaw::TooMuch("the line exceeds the limit of 64 MiB; write one event per line");
+        parsed.flaw = block.too_long.then_some((1, too_long));
+        let mut start = 0;
+        while start < block.bytes.len() && parsed.flaw.is_none() {
             parsed.count += 1;
-            start = match parsed.bytes[start] {
+            start = match block.bytes[start] {
                 b'\n' => start + 1,
-                _ => parsed.line(start) + 1,
+                _ => parsed.line(&block.bytes, start) + 1,
             };
         }
-        parsed
     }
+}
 
+impl Parsed {
     /// Parses the line at `start` and returns its end offset.
-    fn line(&mut self, start: usize) -> usize {
+    fn line(&mut self, block: &[u8], start: usize) -> usize {
         // The line count fits, because a block has fewer than 2^32 bytes.
         let number = self.count as u32;
-        if self.bytes.len() - start > MOST_VALUES && has_too_many_values(&self.bytes[start..]) {
+        if block.len() - start > MOST_VALUES && has_too_many_values(&block[start..]) {
             self.flaw = Some((number, Flaw::TooMuch(TOO_MANY_VALUES)));
             return start;
         }
-        if let Some((plain, end)) = self.cells.line(&self.bytes, start) {
+        if let Some((plain, end)) = self.cells.line(block, start) {
             self.lines.push((number, ParsedLine::Plain(plain)));
             return end;
         }
-        let ended = memchr::memchr(b'\n', &self.bytes[start..]);
-        let end = ended.map_or(self.bytes.len(), |length| start + length);
-        let bytes = &self.bytes[start..end];
+        let ended = memchr::memchr(b'\n', &block[start..]);
+        let end = ended.map_or(block.len(), |length| start + length);
+        let bytes = &block[start..end];
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return end;
         }

@@ -55,7 +55,7 @@ pub(super) fn of_course(row: &mut Row, returned: bool, options: &ReadOptions) ->
         _ => return None,
     };
     Some(Meaning {
-        f: f.to_owned(),
+        f: f.into(),
         kind: if response.is_nil() {
             EventKind::Info
         } else {

@@ -18,6 +18,11 @@ struct Usage {
 }
 
 impl Usage {
+    fn add(&mut self, later: Usage) {
+        self.grouped = self.grouped.take().or(later.grouped);
+        self.is_decimal |= later.is_decimal;
+    }
+
     fn occurs(&self) -> bool {
         self.is_decimal || self.grouped.is_some()
     }
@@ -29,6 +34,17 @@ impl Usage {
 }
 
 impl Marks {
+    /// Adds what later cells showed.
+    pub(super) fn add(&mut self, later: Marks) {
+        self.has_integer |= later.has_integer;
+        self.point.add(later.point);
+        self.comma.add(later.comma);
+    }
+
+    pub(super) fn see_integer(&mut self) {
+        self.has_integer = true;
+    }
+
     /// Notes a cell, if it is a number.
     pub(super) fn see(&mut self, cell: &str) {
         let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

@@ -5,15 +5,18 @@
 
 mod course;
 mod csv;
+mod described;
+mod entry;
 mod marks;
 mod omissions;
 mod operation;
+mod order;
 mod python;
 mod row;
+mod split;
+mod table;
 mod texts;
 mod timeline;
-
-use std::io::BufReader;
 
 use super::edn::parser::Parser;
 use super::edn::stopped;
@@ -21,10 +24,10 @@ use super::names::Role;
 use super::source::Source;
 use super::{LOOKED_AT, unreadable};
 use crate::history::{EventKind, Flaw, History, HistoryError, ImportRules, Value};
-pub(crate) use csv::Table;
-use csv::{Columns, Rows, Stop};
 pub use omissions::Omissions;
 use operation::event_kind;
+pub(crate) use table::Table;
+pub(super) use table::read_csv;
 use timeline::Timeline;
 
 /// Whether the first map of a text has a call time, and is neither a header nor an event. Maps that only mark a phase
@@ -69,7 +72,7 @@ pub(super) fn read_maps(mut source: Source<'_>, name: Option<String>) -> Result<
         .peek(LOOKED_AT)
         .map_err(|error| unreadable(name.as_deref(), error))?;
     omissions.survey(first, &options);
-    source.can_rewind = options.rules == ImportRules::Current && !options.is_part;
+    source.can_rewind = options.rules >= ImportRules::Release07 && !options.is_part;
     let mut timeline = collect_maps(&mut source, &name, &omissions);
     let may_differ = match &timeline {
         Ok(timeline) => timeline.seen != omissions,
@@ -108,44 +111,4 @@ fn collect_maps(
         timeline.add_map(entries, spot.line, omissions)?;
     }
     Ok(timeline)
-}
-
-/// Reads a table whose header was found.
-pub(super) fn read_csv(
-    source: Source<'_>,
-    name: Option<String>,
-    table: Table,
-) -> Result<History, HistoryError> {
-    let mut timeline = Timeline::new(name.clone(), &source);
-    let mut rows = Rows::new(BufReader::new(source), table.separator);
-    let skipped = rows.skip_lines(table.preamble);
-    skipped.map_err(|error| unreadable(name.as_deref(), error))?;
-    let mut next = || match rows.next() {
-        Ok(cells) => Ok(cells.map(|cells| (cells, rows.line))),
-        Err(Stop::Flaw(flaw)) => Err(super::malformed(name.as_deref(), rows.line, flaw)),
-        Err(Stop::Unreadable(error)) => Err(unreadable(name.as_deref(), error)),
-    };
-    let (names, header) = next()?.unwrap_or_default();
-    timeline.find_unit(names.iter().map(String::as_str));
-    let mut columns =
-        Columns::new(names, table.separator).map_err(|problem| timeline.refusal(header, problem))?;
-    while let Some((cells, line)) = next()? {
-        match columns
-            .row(cells)
-            .map_err(|problem| timeline.refusal(line, problem))?
-        {
-            None => {}
-            Some(row) if timeline.skips(&row, line) => {}
-            Some(row) if columns.has(Role::Call) => timeline.add_operation(row, line, false)?,
-            Some(row) => timeline.add_event(row, line)?,
-        }
-    }
-    if let Some((what, number)) = columns.ambiguous_number() {
-        let problem = format!(
-            "the {what} {number:?} may have a decimal mark or a thousands separator; remove thousands separators, \
-             or write all fractions with the same mark and four digits"
-        );
-        return Err(super::malformed(name.as_deref(), header, Flaw::Field(problem)));
-    }
-    timeline.with_strings().finish()
 }

@@ -1,17 +1,19 @@
 //! Interprets one record: its function, its values and its outcome.
 
+use std::borrow::Cow;
+
 use super::row::{Row, is_zero};
 use crate::history::replies::{
     is_missing_key_code, is_plain_write, means_missing_key, means_no_error, means_no_response, unclear_fields,
 };
-use crate::history::{EventKind, ImportRules, Pool, RECIPE, Value, is_cas, is_read, is_scan, reads, writes};
+use crate::history::{EventKind, ImportRules, RECIPE, Value, is_cas, is_read, is_scan, reads, writes};
 use crate::read::names::Role;
 use crate::read::{ReadOptions, Renames};
 
 /// The content of a record, without its process, key and times.
 #[derive(Debug)]
 pub(super) struct Meaning {
-    pub(super) f: String,
+    pub(super) f: Cow<'static, str>,
     pub(super) kind: EventKind,
     /// The argument, or `None` if it can be derived from the result.
     pub(super) input: Option<Value>,
@@ -20,10 +22,14 @@ pub(super) struct Meaning {
     pub(super) assumption: Option<Assumption>,
 }
 
+/// Tells whether an earlier record has a value.
+pub(super) type WasSeen<'a> = &'a dyn Fn(&Value) -> bool;
+
 /// An assumption about an ambiguous response: the records that it applies to, and what they count as.
 pub(super) type Assumption = &'static str;
 
-const MISSING_KEY: Assumption = "reads whose error says that the key does not exist count as reads of null";
+pub(super) const MISSING_KEY: Assumption =
+    "reads whose error says that the key does not exist count as reads of null";
 const FAILED_WRITE: Assumption =
     "operations that returned an error or false count as indeterminate, unless their status is \"fail\"";
 pub(super) const OMITTED_FALSE: Assumption = "an absent \"swapped\", \"found\", \"ok\" or \"applied\" counts as false where other \
@@ -31,23 +37,24 @@ pub(super) const OMITTED_FALSE: Assumption = "an absent \"swapped\", \"found\", 
 
 /// Whether the error, status or result of a register read says that the key does not exist. A result that an
 /// earlier record wrote counts as an ordinary value. An error such as "not found" counts only in a successful read.
-fn found_no_key(row: &Row, f: &str, pool: &Pool, options: &ReadOptions) -> bool {
+fn found_no_key(row: &Row, f: &str, was_seen: WasSeen<'_>, options: &ReadOptions) -> bool {
     let says_so = |role| {
         row.get(role)
             .and_then(Value::as_str)
             .is_some_and(means_missing_key)
     };
-    let was_written = || {
-        row.get(Role::Output)
-            .is_some_and(|word| pool.find(word).is_some())
+    let was_written = || row.get(Role::Output).is_some_and(was_seen);
+    let is_certain = || {
+        let is_ok = row.get(Role::Status).and_then(outcome) == Some(EventKind::Ok)
+            || row.get(Role::Success).and_then(truth) == Some(true);
+        // From 0.8 on, the error of a failed read is interpreted with the whole history, since writes may get it too.
+        let error = row.get(Role::Error).and_then(Value::as_str);
+        is_ok
+            || options.rules == ImportRules::Release05
+            || options.rules < ImportRules::Current && error.is_some_and(is_missing_key_code)
     };
-    let is_ok = row.get(Role::Status).and_then(outcome) == Some(EventKind::Ok)
-        || row.get(Role::Success).and_then(truth) == Some(true);
-    let error = row.get(Role::Error).and_then(Value::as_str);
-    let is_certain =
-        is_ok || options.rules == ImportRules::Release05 || error.is_some_and(is_missing_key_code);
     is_read(f)
-        && (says_so(Role::Error) && is_certain
+        && (says_so(Role::Error) && is_certain()
             || says_so(Role::Status)
             || says_so(Role::Output) && !was_written())
 }
@@ -56,11 +63,16 @@ fn found_no_key(row: &Row, f: &str, pool: &Pool, options: &ReadOptions) -> bool 
 /// effect first.
 pub(super) fn outcome(value: &Value) -> Option<EventKind> {
     let word = value.as_str().filter(|word| word.len() < 16)?;
-    match word.trim_start_matches(':').to_ascii_lowercase().as_str() {
-        "ok" | "success" | "succeeded" | "done" | "committed" | "found" => Some(EventKind::Ok),
-        "fail" | "failed" | "failure" | "aborted" | "rejected" | "mismatch" => Some(EventKind::Fail),
-        "info" | "unknown" | "indeterminate" | "timeout" | "timed-out" | "timed_out" | "timed out"
-        | "error" | "pending" | "crashed" => Some(EventKind::Info),
+    let mut lower = [0; 16];
+    let word = word.trim_start_matches(':');
+    let lower = &mut lower[..word.len()];
+    lower.copy_from_slice(word.as_bytes());
+    lower.make_ascii_lowercase();
+    match &*lower {
+        b"ok" | b"success" | b"succeeded" | b"done" | b"committed" | b"found" => Some(EventKind::Ok),
+        b"fail" | b"failed" | b"failure" | b"aborted" | b"rejected" | b"mismatch" => Some(EventKind::Fail),
+        b"info" | b"unknown" | b"indeterminate" | b"timeout" | b"timed-out" | b"timed_out" | b"timed out"
+        | b"error" | b"pending" | b"crashed" => Some(EventKind::Info),
         _ => None,
     }
 }
@@ -106,16 +118,20 @@ pub(super) fn only_writes(f: &str) -> bool {
         )
 }
 
-pub(super) fn function(row: &Row, renames: &Renames) -> Result<String, String> {
+pub(super) fn function(row: &Row, renames: &Renames) -> Result<Cow<'static, str>, String> {
+    /// These need no allocation.
+    const USUAL: [&str; 7] = ["get", "put", "set", "cas", "read", "write", "append"];
     match row.get(Role::Function).or(row.get(Role::Type)) {
-        Some(Value::Int(code)) => renames.get(&code.to_string()).map(str::to_owned).ok_or_else(|| {
+        Some(Value::Int(code)) => renames.get(&code.to_string()).map(|name| name.to_owned().into()).ok_or_else(|| {
             format!(
                 "a record with call and return times must name its function, such as \"get\", not {code}; use \
                  --rename {code}=NAME"
             )
         }),
         Some(Value::Str(name)) if !name.trim_start_matches(':').is_empty() => {
-            Ok(renames.apply(name.trim_start_matches(':')).to_lowercase())
+            let name = renames.apply(name.trim_start_matches(':'));
+            let usual = USUAL.into_iter().find(|it| it.eq_ignore_ascii_case(name));
+            Ok(usual.map_or_else(|| name.to_lowercase().into(), Cow::Borrowed))
         }
         None => {
             Err(format!("the record has a call time but no function, such as \"op\"; {RECIPE}"))
@@ -130,11 +146,11 @@ pub(super) fn error(row: &mut Row, options: &ReadOptions) -> Option<String> {
     match row.take(Role::Error)? {
         Value::Nil | Value::Bool(false) | Value::Int(0) => None,
         Value::Str(text) if text.is_empty() || text.eq_ignore_ascii_case("ok") => None,
-        Value::Str(text) if means_no_error(&text) && options.rules == ImportRules::Current => None,
+        Value::Str(text) if means_no_error(&text) && options.rules >= ImportRules::Release07 => None,
         Value::Str(text) => Some(text.into()),
-        Value::List(items) if items.is_empty() && options.rules == ImportRules::Current => None,
+        Value::List(items) if items.is_empty() && options.rules >= ImportRules::Release07 => None,
         Value::Map(fields)
-            if fields.iter().all(|it| is_zero(&it.1)) && options.rules == ImportRules::Current =>
+            if fields.iter().all(|it| is_zero(&it.1)) && options.rules >= ImportRules::Release07 =>
         {
             None
         }
@@ -143,11 +159,11 @@ pub(super) fn error(row: &mut Row, options: &ReadOptions) -> Option<String> {
 }
 
 impl Meaning {
-    /// `returned` says whether the record has a return time. `pool` has the values of earlier records.
+    /// `returned` says whether the record has a return time.
     pub(super) fn of(
         row: &mut Row,
         returned: bool,
-        pool: &Pool,
+        was_seen: WasSeen<'_>,
         options: &ReadOptions,
     ) -> Result<Meaning, String> {
         let code = take_status_code(row).filter(|_| options.rules != ImportRules::Release05);
@@ -160,7 +176,7 @@ impl Meaning {
             .any(|&role| row.get(role).is_some_and(is_mismatch));
         let in_type = status_in_type(row);
         let f = function(row, &options.renames)?;
-        if returned && found_no_key(row, &f, pool, options) {
+        if returned && found_no_key(row, &f, was_seen, options) {
             return Ok(Meaning {
                 f,
                 kind: EventKind::Ok,
@@ -176,7 +192,7 @@ impl Meaning {
             error(row, options).or_else(|| (is_cas(&f) && says_mismatch).then(|| "mismatch".to_owned()));
         let in_output = status
             .is_none()
-            .then(|| status_in_output(row, &f, pool))
+            .then(|| status_in_output(row, &f, was_seen))
             .flatten();
         let status = status.or(in_output);
         // If the record has no error text, use its non-success status code as that text. A record with an error but no
@@ -231,15 +247,16 @@ impl Meaning {
             ),
             ("swapped=absent", is_ok && is_cas(&f) && is_unconfirmed),
         ] {
-            replies.extend(applies.then(|| reply.to_owned()));
+            if applies {
+                replies.push(reply.to_owned());
+            }
         }
         let is_decided = status.is_some() || row.has(Role::Success) || row.has(Role::Swapped) || !is_ok;
         let (input, output) = values(row, &f, kind, is_decided)?;
         if is_ok {
             replies.append(&mut row.replies);
             // A write may also return the new value or an earlier one.
-            let is_response =
-                |it: &&Value| it.as_str().is_none() || **it != output && pool.find(it).is_none();
+            let is_response = |it: &&Value| it.as_str().is_none() || **it != output && !was_seen(it);
             let response = row
                 .get(Role::Output)
                 .filter(|_| !is_decided && is_plain_write(&f))
@@ -248,7 +265,7 @@ impl Meaning {
                 unclear_fields(path, &value.to_json(), &mut replies);
             }
         }
-        let error = (!replies.is_empty()).then(|| replies.join("; "));
+        let error = replies.into_iter().reduce(|all, next| all + "; " + &next);
         Ok(Meaning {
             f,
             kind,
@@ -264,6 +281,13 @@ impl Meaning {
 /// or else clears the status if it is an HTTP code. Returns the replaced status, as in `status=404`, unless it means
 /// success.
 fn take_status_code(row: &mut Row) -> Option<String> {
+    let may_be_code = |it: &Value| {
+        it.as_str()
+            .is_none_or(|text| !text.starts_with(char::is_alphabetic))
+    };
+    if row.get(Role::Outcome).is_none() && !row.get(Role::Status).is_some_and(may_be_code) {
+        return None;
+    }
     let text = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
     let status = row.get(Role::Status).map(text).unwrap_or_default();
     let http: u16 = status.split(' ').next()?.parse().unwrap_or(0);
@@ -304,10 +328,10 @@ fn status(row: &mut Row) -> Result<Option<EventKind>, String> {
 /// Takes the outcome from the `result` column, if that column holds a word for one. For a read, the word counts as
 /// the value read instead in two cases: an earlier record has it as a value, or it means success and no other column
 /// holds the value.
-fn status_in_output(row: &mut Row, f: &str, pool: &Pool) -> Option<EventKind> {
+fn status_in_output(row: &mut Row, f: &str, was_seen: WasSeen<'_>) -> Option<EventKind> {
     let word = row.get(Role::Output)?;
     let kind = outcome(word)?;
-    if reads(f) && (pool.find(word).is_some() || kind == EventKind::Ok && !row.has(Role::Value)) {
+    if reads(f) && (was_seen(word) || kind == EventKind::Ok && !row.has(Role::Value)) {
         return None;
     }
     row.take(Role::Output);

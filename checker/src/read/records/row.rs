@@ -34,6 +34,8 @@ pub(super) struct Row {
     names: Vec<(Option<Role>, String, Value)>,
     /// What the record says that may mean that its operation did not succeed, as in `applied=false`.
     pub(super) replies: Vec<String>,
+    /// Whether its input is a structure, as in Porcupine's `Operation`.
+    pub(super) is_nested: bool,
 }
 
 impl Row {
@@ -59,8 +61,8 @@ impl Row {
         row.settle_reply();
         if !row.separate_range(&options.renames) {
             let pool = (options.rules != ImportRules::Release05).then_some(pool);
-            let is_nested = row.flatten(Role::Input, false, pool);
-            row.flatten(Role::Output, is_nested, pool);
+            row.is_nested = row.flatten(Role::Input, false, pool);
+            row.flatten(Role::Output, row.is_nested, pool);
         } else if row
             .get(Role::Output)
             .and_then(Value::as_map)
@@ -69,6 +71,21 @@ impl Row {
             row.flatten(Role::Output, false, None);
         }
         Ok(row)
+    }
+
+    /// Removes all fields.
+    pub(super) fn clear(&mut self) {
+        for field in self.fields.iter_mut().filter(|field| field.is_some()) {
+            *field = None;
+        }
+        self.names.clear();
+        self.replies.clear();
+    }
+
+    /// Whether the row only marks a phase of the test.
+    pub(super) fn is_marker(&self) -> bool {
+        let roles = [Role::Call, Role::Process, Role::Function, Role::Key, Role::Value];
+        roles.iter().all(|&role| self.get(role).is_none())
     }
 
     /// Remembers a field for [`Self::unused`], if it has no role, or a role that only some functions use.

@@ -92,3 +92,22 @@ fn field<'a>(fields: &'a [(Value, Value)], wanted: &str) -> Option<&'a Value> {
         .find(|(name, _)| is_wanted(name))
         .map(|(_, value)| value)
 }
+
+/// Replaces each part of `value` for which `replacement` has one. Returns whether there was any.
+pub(super) fn replace(value: &mut Value, replacement: &impl Fn(&Value) -> Option<Value>) -> bool {
+    let mut is_changed = false;
+    if let Some(new) = replacement(value) {
+        *value = new;
+        return true;
+    }
+    match value {
+        Value::List(items) => items
+            .iter_mut()
+            .for_each(|it| is_changed |= replace(it, replacement)),
+        Value::Map(entries) => entries
+            .iter_mut()
+            .for_each(|it| is_changed |= replace(&mut it.1, replacement)),
+        _ => {}
+    }
+    is_changed
+}

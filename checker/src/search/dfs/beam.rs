@@ -98,6 +98,15 @@ pub(super) struct Standing<B> {
     calm: usize,
 }
 
+/// The progress of the search for a short illegal part behind a hard spot.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sweep {
+    /// The position at which it goes on.
+    from: usize,
+    /// The moves that it has made.
+    spent: u64,
+}
+
 /// How a run of the beam search ended.
 enum Run {
     /// It reached the target position.
@@ -123,6 +132,14 @@ const MORE: usize = 2;
 const PROOF: usize = 256;
 /// The width of the trial run that precedes an exhaustive refutation.
 const SCOUTS: usize = 8;
+/// A sweep may make one in this many moves.
+const SWEEP_SHARE: u64 = 4;
+/// The least moves that a sweep is charged from one failure to the next.
+const SWEEP_STEP: u64 = 16_384;
+/// The lengths of the parts that a sweep tries to refute, in units of the most calls that are open at once.
+const SWEPT_SPANS: [usize; 2] = [2, 8];
+/// The number of configurations that such a refutation may try at one completion.
+const SWEPT_TRIES: usize = 4 * PROOF;
 /// The maximum number of doublings of any limit.
 const FURTHEST: usize = 40;
 /// A refutation is attempted once a hard spot has failed this many times.
@@ -229,6 +246,11 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 trouble.elsewhere(used, calm);
             }
             level = frontier.rewind(to).unwrap_or_else(|| self.first_level());
+            match self.sweep(meter) {
+                Err(limit) => return Some(self.exhausted(limit)),
+                Ok(Some(furthest)) => return Some(Answer::Illegal { furthest }),
+                Ok(None) => {}
+            }
             failures -= 1;
             if failures == 0 {
                 *standing = Some(Standing {
@@ -319,6 +341,46 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             Run::There | Run::GaveUp => Ok(None),
             Run::Exhausted(limit) => Err(limit),
         }
+    }
+
+    /// Looks for a short illegal part behind the furthest position so far, for its share of the effort. A narrow beam
+    /// starts there from every state, and wherever it fails, a refutation is tried. Returns the completion at which a
+    /// violation is certain.
+    fn sweep(&mut self, meter: &mut Meter<'_>) -> Result<Option<usize>, Exhausted> {
+        let end = self.problem.moments.len();
+        let span = self.slot_count.max(LEAST_SPAN);
+        let furthest = self.furthest;
+        // How far the sweep has come is not progress of the search.
+        let meter = &mut meter.aside(u64::MAX);
+        while let Some(sweep) = self
+            .sweep
+            .filter(|it| (it.spent + SWEEP_STEP) * SWEEP_SHARE <= self.effort.spent())
+        {
+            self.sweep = None;
+            let before = self.effort.spent();
+            let from = sweep.from.max(furthest + 1);
+            let Some(mut level) = (from < end).then(|| self.any_level(from)).flatten() else {
+                break;
+            };
+            let run = self.run(&mut Frontier::new(), &mut level, end, Breadth::of(SCOUTS), meter);
+            self.furthest = furthest;
+            let at = match run {
+                Run::Died(at) => at,
+                Run::There | Run::GaveUp => break,
+                Run::Exhausted(limit) => return Err(limit),
+            };
+            for spans in SWEPT_SPANS {
+                let found = self.refute(at.saturating_sub(spans * span), at + 1, SWEPT_TRIES, 0, meter)?;
+                if found.is_some() {
+                    return Ok(found);
+                }
+            }
+            self.sweep = Some(Sweep {
+                from: at + 1,
+                spent: sweep.spent + (self.effort.spent() - before).max(SWEEP_STEP),
+            });
+        }
+        Ok(None)
     }
 
     /// Configurations that subsume every possible one at `at`, or `None` if the states are not known in advance.

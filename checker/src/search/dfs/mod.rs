@@ -34,6 +34,7 @@ use std::mem;
 
 use super::budget::{Exhausted, MOVES_PER_LOOK, Meter};
 use super::problem::{CallId, ClassId, Machine, Moment, Need, Problem, Shape, StateId};
+use beam::Sweep;
 use frames::{Frame, Frames};
 use heuristic::Heuristic;
 use mask::{Mask, Narrow, Wide};
@@ -77,7 +78,13 @@ pub(crate) enum Taken {
 /// history; then the beam search takes a turn. If states are not known in advance, the depth-first search
 /// eventually runs to the end.
 pub(crate) fn search<M: Machine>(problem: &mut Problem<M>, meter: &mut Meter<'_>) -> Answer {
-    let answer = search_for(problem, usize::MAX, meter);
+    let answer = search_for(problem, usize::MAX, false, meter);
+    answer.expect("it has all the turns there are")
+}
+
+/// Like [`search`], but while it is held up by a hard spot, also looks for a short illegal part behind it.
+pub(crate) fn search_and_sweep<M: Machine>(problem: &mut Problem<M>, meter: &mut Meter<'_>) -> Answer {
+    let answer = search_for(problem, usize::MAX, true, meter);
     answer.expect("it has all the turns there are")
 }
 
@@ -86,20 +93,31 @@ pub(crate) fn search_briefly<M: Machine>(
     problem: &mut Problem<M>,
     meter: &mut Meter<'_>,
 ) -> Option<Vec<Step>> {
-    match search_for(problem, 0, meter) {
+    match search_for(problem, 0, false, meter) {
         Some(Answer::Legal(steps)) => Some(steps),
         Some(Answer::Illegal { .. } | Answer::Exhausted { .. }) | None => None,
     }
 }
 
 /// Searches until the depth-first search has had `turns` turns after its first.
-fn search_for<M: Machine>(problem: &mut Problem<M>, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
+fn search_for<M: Machine>(
+    problem: &mut Problem<M>,
+    turns: usize,
+    sweeps: bool,
+    meter: &mut Meter<'_>,
+) -> Option<Answer> {
     let (slots, count) = problem.slots();
     match count {
-        0..=64 if M::COMMON => Search::<M, Narrow<1>>::new(problem, slots, count).decide(turns, meter),
-        65..=128 if M::COMMON => Search::<M, Narrow<2>>::new(problem, slots, count).decide(turns, meter),
-        129..=256 if M::COMMON => Search::<M, Narrow<4>>::new(problem, slots, count).decide(turns, meter),
-        _ => Search::<M, Wide>::new(problem, slots, count).decide(turns, meter),
+        0..=64 if M::COMMON => {
+            Search::<M, Narrow<1>>::new(problem, slots, count).decide(turns, sweeps, meter)
+        }
+        65..=128 if M::COMMON => {
+            Search::<M, Narrow<2>>::new(problem, slots, count).decide(turns, sweeps, meter)
+        }
+        129..=256 if M::COMMON => {
+            Search::<M, Narrow<4>>::new(problem, slots, count).decide(turns, sweeps, meter)
+        }
+        _ => Search::<M, Wide>::new(problem, slots, count).decide(turns, sweeps, meter),
     }
 }
 
@@ -164,6 +182,8 @@ struct Search<'p, M, B> {
     /// Whether uses of indeterminate operations go uncounted while their class has plenty left.
     counts_loosely: bool,
     effort: Effort,
+    /// `None` if the search does not sweep, or has swept to the end.
+    sweep: Option<Sweep>,
 }
 
 /// The moves per moment that the depth-first search may make before the beam search takes a turn.
@@ -231,10 +251,12 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
             heuristic,
             counts_loosely,
             effort: Effort::default(),
+            sweep: None,
         }
     }
 
-    fn decide(mut self, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
+    fn decide(mut self, turns: usize, sweeps: bool, meter: &mut Meter<'_>) -> Option<Answer> {
+        self.sweep = sweeps.then(Sweep::default);
         let answer = self.take_turns(turns, meter);
         if let Some(Answer::Legal(steps)) = &answer
             && !self.is_affordable(steps)

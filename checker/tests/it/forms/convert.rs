@@ -216,6 +216,8 @@ fn whole_numbers_keep_all_their_digits() {
 {{"index":1,"time":2,"process":0,"type":"ok","f":"get","value":{seen}}}
 {{"index":2,"time":3,"process":0,"type":"invoke","f":"set","value":{other}}}
 {{"index":3,"time":4,"process":0,"type":"ok","f":"set","value":{other}}}
+{{"index":4,"time":5,"process":0,"type":"invoke","f":"get","value":null}}
+{{"index":5,"time":6,"process":0,"type":"ok","f":"get","value":{other}}}
 "#
         );
         let history = read(lines.as_bytes());

@@ -408,7 +408,7 @@ fn commands_take_session_models_and_refuse_what_they_cannot_check() {
         ("check -c causal", &registers("0 get x 7"), 1, "no client wrote"),
         (
             "check -q -c PSI -m rw-register",
-            &registers(r#"0 txn x [["r",2,null],["w",1,1]]"#),
+            &registers(r#"0 txn x [["r",2,null],["w",1,1]]; 0 txn x [["r",1,1]]"#),
             0,
             "only partly checked",
         ),

@@ -1,4 +1,4 @@
-//! Scans JSON numbers and strings eight bytes at a time, giving up on anything unusual.
+//! Scans the numbers and strings of JSON and EDN eight bytes at a time, giving up on anything unusual.
 //!
 //! The methods are `#[inline(always)]`: a cursor whose address is taken lives in memory instead of registers, which
 //! would slow down every field of every line.
@@ -54,6 +54,24 @@ impl<'b> Cursor<'b> {
         while let [b' ' | b'\t' | b'\r', rest @ ..] = self.rest {
             self.rest = rest;
         }
+    }
+
+    /// Passes the spaces and commas that separate EDN's forms within a line.
+    #[inline(always)]
+    pub(super) fn pass_separators(&mut self) {
+        while let [b' ' | b',' | b'\t' | b'\r', rest @ ..] = self.rest {
+            self.rest = rest;
+        }
+    }
+
+    /// Parses the letters, digits and usual punctuation of a keyword or tag. The caller must check the byte that follows.
+    #[inline(always)]
+    pub(super) fn word(&mut self) -> Option<&'b [u8]> {
+        let is_inside =
+            |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'/' | b'?');
+        let length = self.rest.iter().position(|byte| !is_inside(byte))?;
+        let word = self.rest.split_off(..length)?;
+        (length > 0).then_some(word)
     }
 
     /// Consumes `wanted`, or returns `None` if it does not come next.
