@@ -381,7 +381,7 @@ impl Results {
                 };
                 // Equal pairs may have different words.
                 let may_be_written = result.is_pair() && writes_pairs || value.items().iter().any(is_written);
-                results.first_unwritten = Some(value).filter(|_| !may_be_written);
+                results.first_unwritten = (!may_be_written).then_some(value);
             }
         }
         results

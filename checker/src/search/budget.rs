@@ -130,6 +130,14 @@ impl<'a> Meter<'a> {
         self.budget.meter().with_move_limit(moves)
     }
 
+    /// Runs work that counts against this search's limits, but whose position is not its progress.
+    pub(crate) fn without_progress<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        let progress = self.progress.take();
+        let result = work(self);
+        self.progress = progress;
+        result
+    }
+
     /// Also limits this search to `moves` moves.
     pub(crate) fn with_move_limit(mut self, moves: u64) -> Self {
         self.moves = moves;

@@ -246,7 +246,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 trouble.elsewhere(used, calm);
             }
             level = frontier.rewind(to).unwrap_or_else(|| self.first_level());
-            match self.sweep(meter) {
+            match meter.without_progress(|meter| self.sweep(meter)) {
                 Err(limit) => return Some(self.exhausted(limit)),
                 Ok(Some(furthest)) => return Some(Answer::Illegal { furthest }),
                 Ok(None) => {}
@@ -350,8 +350,6 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         let end = self.problem.moments.len();
         let span = self.slot_count.max(LEAST_SPAN);
         let furthest = self.furthest;
-        // How far the sweep has come is not progress of the search.
-        let meter = &mut meter.aside(u64::MAX);
         while let Some(sweep) = self
             .sweep
             .filter(|it| (it.spent + SWEEP_STEP) * SWEEP_SHARE <= self.effort.spent())
