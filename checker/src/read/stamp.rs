@@ -8,6 +8,7 @@ use crate::history::{Nanos, Real, TimeScale, Value};
 
 /// A time in billionths of the file's unit. For a date, that unit is the nanosecond, counted from 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(Rust, packed(8))]
 pub(super) struct Stamp(i128);
 
 /// How many billionths of the file's unit make a nanosecond.
