@@ -32,7 +32,7 @@ pub fn text() -> String {
         "exercise"
     ));
     line(format!(
-        "\nstandard faults, used without --nemesis (a system file may add more):\n  {}",
+        "\ndefault faults, used without --nemesis (a system file may add more):\n  {}",
         DEFAULT_FAULTS.join(", ")
     ));
     line("\nfault presets, for --nemesis:".into());

@@ -1,8 +1,10 @@
 //! No command injects a fault that `[scope]`, `--except` or `--nemesis` rules out.
 
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde_json::Value;
 use workloads::Workload;
@@ -10,36 +12,50 @@ use workloads::Workload;
 use crate::program::{folder, said, workloads};
 use crate::storms::{SYSTEM, store};
 
-/// The faults in all histories below `dir`, each as its name and its nodes. `None` if there is no history.
-fn injected(dir: &Path) -> Option<Vec<(String, BTreeSet<String>)>> {
-    let mut all = None;
-    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
-        if entry.file_type().unwrap().is_dir() {
-            if let Some(below) = injected(&entry.path()) {
-                all.get_or_insert_with(Vec::new).extend(below);
-            }
-        } else if entry.file_name() == "history.jsonl" {
-            let faults = all.get_or_insert_with(Vec::new);
-            for line in fs::read_to_string(entry.path()).unwrap().lines() {
-                let event: Value = serde_json::from_str(line).unwrap();
-                if event["process"] == "nemesis" && event["value"]["event"] == "applied" {
-                    let processes = event["value"]["effect"]["processes"].as_object();
-                    let nodes = processes.into_iter().flat_map(|it| it.keys().cloned());
-                    faults.push((event["f"].as_str().unwrap().to_owned(), nodes.collect()));
-                }
-            }
+/// Opens the histories below `dir` that are not open yet.
+fn open_histories(dir: &Path, histories: &mut BTreeMap<PathBuf, File>) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        // A node's data may be on a simulated disk.
+        if entry.file_type().is_ok_and(|it| it.is_dir()) && entry.file_name() != "data" {
+            open_histories(&entry.path(), histories);
+        } else if entry.file_name() == "history.jsonl"
+            && let Ok(file) = File::open(entry.path())
+        {
+            histories.entry(entry.path()).or_insert(file);
         }
     }
-    all
 }
 
-/// Runs a command that must accuse nobody, and returns the names of the faults in its histories.
-fn faults_of(line: &str) -> BTreeSet<String> {
-    let dir = folder();
-    let (code, out, errors) = said(&workloads(dir.path()).args(line.split(' ')).output().unwrap());
+/// Runs a command that must accuse nobody. Returns the faults in its histories, each as its name and its nodes.
+fn injected(line: &str) -> Vec<(String, BTreeSet<String>)> {
+    let (dir, mut histories) = (folder(), BTreeMap::new());
+    let run = || workloads(dir.path()).args(line.split(' ')).output().unwrap();
+    let (code, out, errors) = std::thread::scope(|scope| {
+        let command = scope.spawn(run);
+        // A campaign deletes the history of a valid run, which an open file survives.
+        while !command.is_finished() {
+            open_histories(dir.path(), &mut histories);
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        said(&command.join().unwrap())
+    });
     assert!(matches!(code, Some(0 | 2)), "{line}: {out}{errors}");
-    let faults = injected(dir.path()).unwrap_or_else(|| panic!("{line} has no history: {out}"));
-    faults.into_iter().map(|(name, _)| name).collect()
+    assert!(!histories.is_empty(), "{line} has no history: {out}");
+    let mut faults = Vec::new();
+    for line in histories.into_values().flat_map(|it| BufReader::new(it).lines()) {
+        let event: Value = serde_json::from_str(&line.unwrap()).unwrap();
+        if event["process"] == "nemesis" && event["value"]["event"] == "applied" {
+            let processes = event["value"]["effect"]["processes"].as_object();
+            let nodes = processes.into_iter().flat_map(|it| it.keys().cloned());
+            faults.push((event["f"].as_str().unwrap().to_owned(), nodes.collect()));
+        }
+    }
+    faults
+}
+
+/// The names of the faults that a command injects.
+fn faults_of(line: &str) -> BTreeSet<String> {
+    injected(line).into_iter().map(|(name, _)| name).collect()
 }
 
 #[test]
@@ -94,11 +110,9 @@ fn random_kills_spare_an_excluded_node_and_overlapping_kills_leave_one_node() {
             serde_json::json!({"seed": 1, "length": "4s", "steps": steps}).to_string(),
         )
         .unwrap();
-        let results = folder();
         let line = format!("{run} --nodes 3 --plan {} --except {except}", plan.display());
-        let (_, out, errors) = said(&workloads(results.path()).args(line.split(' ')).output().unwrap());
-        let kills = injected(results.path()).unwrap_or_default();
-        assert!(kills.len() >= 2, "{out}{errors}");
+        let kills = injected(&line);
+        assert!(kills.len() >= 2, "{kills:?}");
         assert!(
             kills.iter().all(|(_, nodes)| !nodes.contains(spared)),
             "{kills:?}"

@@ -294,7 +294,7 @@ impl Workload {
         *self == mix::CHURN
     }
 
-    /// Its default faults; `None` for the standard set.
+    /// Its default faults; `None` for the default set.
     pub fn faults(&self) -> Option<&'static [&'static str]> {
         self.is_about_members()
             .then_some(&["membership", "partition-one", "kill-one"])

@@ -14,7 +14,7 @@ use ordeal_runner::{Settings, storm};
 
 pub(crate) use ordeal_runner::killed;
 
-/// Standard faults, each with its related faults. Wherever the standard fault is used, the related ones can be injected
+/// Default faults, each with its related faults. Wherever the default fault is used, the related ones can be injected
 /// too, and the system must tolerate them.
 const RELATIVES: [(&str, &[&str]); 4] = [
     ("partition-one", &["partition", "one-way", "flap"]),

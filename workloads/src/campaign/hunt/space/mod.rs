@@ -94,7 +94,7 @@ impl Space {
         if let Some(clients) = usual.concurrency.filter(|_| typed.omits(Flag::Concurrency)) {
             pins.give(Flag::Concurrency).concurrency = clients.into();
         }
-        // `--time-limit` applies only to the search's runs: a short probe run could not fit the standard faults.
+        // `--time-limit` applies only to the search's runs: a short probe run could not fit the default faults.
         let mut probe = pins.clone();
         probe.except.clear();
         (probe.time_limit, probe.open_ended) = (RunSpec::default().time_limit, true);
