@@ -138,7 +138,8 @@ fn all_workloads() -> Vec<String> {
             .iter()
             .map(|system| format!("--workload {name} --system {system}"));
         let is_valid = |flags: &String| {
-            let line = format!("run {flags} --time-limit 1s --nemesis none");
+            // Valid settings get as far as the results directory, and fail there with 255.
+            let line = format!("run {flags} --store /dev/null/store");
             workloads(folder().path())
                 .args(line.split(' '))
                 .output()
