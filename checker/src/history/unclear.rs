@@ -97,7 +97,8 @@ fn is_unanswered(operation: Operation<'_>, reply: &str) -> bool {
     // A record with any error is indeterminate, whereas an event is so only if its recorder decided that.
     let is_stated = operation.outcome() == Outcome::Info && operation.history.layout != Layout::Records;
     let is_definite = means_missing_key(reply) || is_mismatch_code(reply) || is_denial(reply);
-    means_no_response(reply) || is_stated && !is_definite && operation.history.dialect() != Form::Ordeal
+    let is_silence = means_no_response(reply) && !means_missing_key(reply);
+    is_silence || is_stated && !is_definite && operation.history.dialect() != Form::Ordeal
 }
 
 fn meaning_of_failure(operation: Operation<'_>, reply: &str) -> Option<Meaning> {

@@ -79,6 +79,8 @@ fn lost_write_behind_an_unclear_response_is_not_valid() {
         "--missing-key-error 'ENOENT'",
         1,
     );
+    let with_timeout = not_found.replace("key not found", "key not found (timeout=5s)");
+    assert_run(&[&with_timeout], "check a", 2, "--missing-key-error");
     assert_doubt(
         &sample("doubt-called-legal/status-404.csv"),
         "--missing-key-error 'status=404'",

@@ -3,6 +3,7 @@
 use std::mem::discriminant;
 
 use super::grudge::{Direction, Shape};
+use super::node::NodeId;
 use super::target::Target;
 use super::{FaultKind, FaultSpec};
 
@@ -44,6 +45,29 @@ impl Exclusions {
     /// Whether neither `fault` nor a milder form of it is excluded.
     pub fn permit(&self, fault: &FaultSpec) -> bool {
         self.rule(fault).is_none()
+    }
+
+    /// The name that excludes a fault of this `kind` if it hits `target`.
+    pub fn rule_at(&self, kind: &FaultKind, target: Target) -> Option<&str> {
+        let mut aimed = kind.clone();
+        if let FaultKind::Partition {
+            shape: shape @ Shape::One(_),
+            ..
+        } = &mut aimed
+            && target == Target::Leader
+        {
+            *shape = Shape::Leader;
+        } else if let Some(old) = aimed.target_mut() {
+            *old = target;
+        }
+        self.rule(&aimed.into())
+    }
+
+    /// Whether a fault of this `kind` may be aimed at `node`.
+    pub fn permit_at(&self, kind: &FaultKind, node: &NodeId, is_leader: bool) -> bool {
+        let named = self.rule_at(kind, Target::Named(vec![node.clone()]));
+        let as_leader = self.rule_at(kind, Target::Leader).filter(|_| is_leader);
+        named.or(as_leader).is_none()
     }
 
     /// Whether `fault` is `excluded`, or a harsher form of it.

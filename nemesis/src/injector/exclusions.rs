@@ -45,22 +45,15 @@ impl Nemesis {
 
     fn draw_effect(&self, kind: &FaultKind) -> Result<(Effect, String), NemesisError> {
         let (effect, description) = self.effect_for(kind)?;
-        let aimed = |target: Target| {
-            let mut aimed = kind.clone();
-            if let Some(old) = aimed.target_mut() {
-                *old = target;
-            }
-            FaultSpec::from(aimed)
-        };
         let hit = effect.processes.keys().chain(effect.disks.keys());
         let mut hit = BTreeSet::from_iter(hit.chain(effect.clocks.keys()).cloned());
         if hit.is_empty() {
             return Ok((effect, description));
         }
-        if let Err(excluded) = self.require_permitted(&aimed(Target::Leader))
+        if let Some(name) = self.exclusions.rule_at(kind, Target::Leader)
             && self.leader().is_some_and(|leader| hit.contains(&leader))
         {
-            return Err(excluded);
+            return Err(NemesisError::Excluded(name.to_owned()));
         }
         // Faults that overlap can take down more nodes than each of them may.
         if effect.processes.values().any(|it| *it != ProcessChange::Pause) {
@@ -68,7 +61,9 @@ impl Nemesis {
             let down = active.filter(|(_, change)| **change != ProcessChange::Pause);
             hit.extend(down.map(|(node, _)| node.clone()));
         }
-        self.require_permitted(&aimed(Target::Named(hit.into_iter().collect())))?;
-        Ok((effect, description))
+        match (self.exclusions).rule_at(kind, Target::Named(hit.into_iter().collect())) {
+            Some(name) => Err(NemesisError::Excluded(name.to_owned())),
+            None => Ok((effect, description)),
+        }
     }
 }

@@ -23,6 +23,27 @@ pub enum ShutdownLog {
     Abort,
 }
 
+impl ShutdownLog {
+    /// Whether a node that was asked to stop has crashed, if it logged this and ended with `status`.
+    pub fn is_crash(self, status: Option<EndStatus>) -> bool {
+        let has_panicked = matches!(self, Self::Panic | Self::Abort)
+            || is_abnormal(status)
+            || status == Some(EndStatus::Breakpoint);
+        has_panicked && !is_obedient(status)
+    }
+
+    /// Whether it may have crashed. Some stores end every shutdown with an error, and a wrapper script may hide the
+    /// status of an abort.
+    pub fn is_suspect(self, status: Option<EndStatus>) -> bool {
+        let sign = if is_obedient(status) {
+            Self::Abort
+        } else {
+            Self::Failure
+        };
+        self == sign
+    }
+}
+
 /// Is called before a node is asked to stop. Its result is called after the exit, and reads what the node has logged.
 pub(super) type ShutdownWatcher = Box<dyn Fn(&NodeId) -> Box<dyn FnOnce() -> ShutdownLog> + Send>;
 
@@ -65,19 +86,9 @@ impl Nemesis {
         let NodeState::Dead { asked, status } = state else {
             return;
         };
-        let has_obeyed = is_obedient(status);
-        let has_panicked = matches!(log, ShutdownLog::Panic | ShutdownLog::Abort)
-            || is_abnormal(status)
-            || status == Some(EndStatus::Breakpoint);
-        // Some stores end every shutdown with an error, and a wrapper script may hide the status of an abort.
-        let is_suspect = log
-            == if has_obeyed {
-                ShutdownLog::Abort
-            } else {
-                ShutdownLog::Failure
-            };
+        let is_suspect = log.is_suspect(status);
         let has_excuse = self.reason_to_end(node, status).is_some();
-        if !asked || has_panicked && !has_obeyed || is_suspect && has_excuse {
+        if !asked || log.is_crash(status) || is_suspect && has_excuse {
             self.notice_death(node, NodeState::Dead { asked: false, status });
         } else if is_suspect {
             self.notify(&Record::Ended {

@@ -8,6 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use checker::history::Value;
 use nemesis::backend::lab::CallKind;
 use ordeal_cluster::Boot;
+use ordeal_judge::ExitLog;
 use ordeal_model::{Durability, Invocation, Outcome};
 use tokio::sync::Notify;
 
@@ -570,8 +571,8 @@ impl Recorder<'_, '_> {
 
     /// Stops the store and starts it again. Later writes can be checked only if it has kept all earlier ones.
     fn restart(&mut self, is_graceful: bool) -> Result<bool> {
-        if is_graceful {
-            self.store.cluster.shut_down()?;
+        if is_graceful && let Some((how, log)) = self.store.cluster.shut_down(ExitLog::of_shutdown) {
+            self.load.failed_stop = Some(with_quote(how, log));
         }
         self.store.cluster.kill()?;
         let started = Instant::now();

@@ -56,6 +56,8 @@ pub(super) struct Load {
     pub(super) startup: Duration,
     /// Why it ended before its last step, if the store failed.
     pub(super) failure: Option<String>,
+    /// How the store ended, if it failed during a graceful stop.
+    pub(super) failed_stop: Option<String>,
     /// Whether a command was killed at its time limit.
     pub(super) timed_out: bool,
     /// What the store served wrongly after a restart or a disk error. Its files may still be intact.

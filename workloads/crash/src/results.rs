@@ -474,6 +474,9 @@ fn doubts(context: &Context<'_>, explored: &Explored) -> Vec<Doubt> {
     if let Some(failure) = &context.plan.timeline.recording.load.failure {
         doubts.push(DoubtKind::CutShort.because(format!("the load ended early: {failure}")));
     }
+    if let Some(exit) = &context.plan.timeline.recording.load.failed_stop {
+        doubts.push(DoubtKind::SuspectExit.because(format!("when the store was asked to stop, {exit}")));
+    }
     if explored.has_unreduced && !is_interrupted {
         let why = "the time ended before a failure was reduced to its cause; increase --budget";
         doubts.push(DoubtKind::Unconfirmed.because(why));

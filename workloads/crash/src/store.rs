@@ -6,9 +6,11 @@ use anyhow::Result;
 use checker::history::Value;
 use nemesis::backend::lab::LabHandle;
 use nemesis::disk::Trace;
+use nemesis::{FaultKind, Target};
 use ordeal_cluster::embedded_host::{NOT_RUNNING, RESET};
 use ordeal_cluster::{Boot, Client, Exerciser, Restartable, act};
 use ordeal_model::{Clients, DUMP, Dump, Durability, Invocation, Outcome, System};
+use ordeal_runner::is_in_scope;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
@@ -144,6 +146,11 @@ impl<'a> Store<'a> {
     /// The steps of the load. The operator actions come before its first restart.
     pub(super) fn steps(&self) -> Vec<Step> {
         let mut steps = self.workload.steps();
+        let stop = FaultKind::Stop { target: Target::All }.into();
+        if !is_in_scope(self.system, self.cluster.nodes(), &stop) {
+            let reopens = steps.iter_mut().filter(|it| matches!(it, Step::Reopen));
+            reopens.for_each(|it| *it = Step::Kill);
+        }
         let restart = steps
             .iter()
             .position(|it| matches!(it, Step::Reopen | Step::Kill));

@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import socketserver
 import sys
 import threading
@@ -68,5 +69,7 @@ class Handler(socketserver.StreamRequestHandler):
                     self.wfile.write(b"+OK\r\n")
 
 
+if bug == "aborts-as-it-stops":
+    signal.signal(signal.SIGTERM, lambda *_: os.abort())
 socketserver.ThreadingTCPServer.allow_reuse_address = True
 socketserver.ThreadingTCPServer(("", 6379), Handler).serve_forever()

@@ -334,6 +334,17 @@ fn server_that_dies_in_the_load_or_in_one_recovery_does_not_pass() {
     }
 }
 
+#[test]
+#[ignore = "needs FUSE"]
+fn server_that_aborts_as_it_stops_passes_only_if_stops_are_excluded() {
+    let dir = folder();
+    let file = log_server(dir.path(), "aborts-as-it-stops");
+    let line = format!("crash --system {file} --budget 10m --writes 16");
+    let out = expect(dir.path(), &line, 2);
+    assert!(out.contains("asked to stop, it exited with SIGABRT"), "{out}");
+    expect(dir.path(), &format!("{line} --except stop"), 0);
+}
+
 /// Replaces the file `f` safely.
 const REPLACE: &str = "echo new >t; sync t; mv t f; sync .; echo saved";
 /// Requires `f` to be whole, and to be new once the command has printed a line.

@@ -39,7 +39,9 @@ fn injected(line: &str) -> Vec<(String, BTreeSet<String>)> {
         }
         said(&command.join().unwrap())
     });
-    assert!(matches!(code, Some(0 | 2)), "{line}: {out}{errors}");
+    // etcd's locks are known to be unsafe.
+    let is_expected = matches!(code, Some(0 | 2)) || code == Some(1) && line.contains("--workload lease");
+    assert!(is_expected, "{line}: {out}{errors}");
     assert!(!histories.is_empty(), "{line} has no history: {out}");
     let mut faults = Vec::new();
     for line in histories.into_values().flat_map(|it| BufReader::new(it).lines()) {
@@ -120,6 +122,15 @@ fn random_kills_spare_an_excluded_node_and_overlapping_kills_leave_one_node() {
     }
 }
 
+#[test]
+fn search_for_the_leader_spares_excluded_nodes_and_passes() {
+    for except in ["kill-leader", "kill-n1,kill-n2"] {
+        let load = "--nodes 3 --rate 50 --time-limit 6s --seed 1";
+        let line = format!("run {load} --nemesis kill-one --except {except}");
+        crate::services::expect(folder().path(), &line, 0);
+    }
+}
+
 /// Every built-in workload, `exercise` and a user's workload, each with a system that can run it.
 fn all_workloads() -> Vec<String> {
     let systems = [
@@ -183,13 +194,13 @@ fn run_injects_no_excluded_fault_with_any_workload() {
 #[test]
 #[ignore = "needs etcd and FUSE"]
 fn soak_injects_no_excluded_fault_with_any_workload() {
-    assert_no_workload_gets_an_excluded_fault("soak --runs 1 --keep-all");
+    assert_no_workload_gets_an_excluded_fault("soak --runs 1 --keep-all --no-reduce");
 }
 
 #[test]
 #[ignore = "needs etcd and FUSE"]
 fn matrix_injects_no_excluded_fault_with_any_workload() {
-    assert_no_workload_gets_an_excluded_fault("matrix --runs 1 --keep-all");
+    assert_no_workload_gets_an_excluded_fault("matrix --runs 1 --keep-all --no-reduce");
 }
 
 #[test]

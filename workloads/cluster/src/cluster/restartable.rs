@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use nemesis::backend::lab::{Lab, LabHandle, LabOptions, NodeSpec};
 use nemesis::disk::{Image, Trace};
-use nemesis::{Backend, NodeId, NodeState};
+use nemesis::{Backend, NodeId, NodeState, ShutdownLog};
 use nix::mount::{MntFlags, umount2};
 use ordeal_model::{System, embedded};
 
@@ -289,13 +289,23 @@ impl Restartable {
         Ok(())
     }
 
-    /// Asks the nodes to stop, with `stop` of `[node]` and SIGTERM, and then kills them.
-    pub fn shut_down(&self) -> Result<()> {
+    /// Asks the nodes to stop, with `stop` of `[node]` and SIGTERM. Returns the [exit](Self::exit) of the first that may
+    /// have crashed as it did so. `read_log` classifies what a log has gained since it had the given size.
+    pub fn shut_down(&self, read_log: impl Fn(&Path, u64) -> ShutdownLog) -> Option<(String, &Path)> {
+        let lab = self.lab.as_ref()?;
+        let size_of = |node| lab.log(node)?.metadata().ok().map(|it| it.len());
+        let sizes = Vec::from_iter(self.specs.iter().map(|spec| size_of(&spec.id)));
         ask_to_stop(&self.stops);
-        if let Some(lab) = &self.lab {
-            lab.nodes().iter().for_each(|node| lab.terminate(node, STOPPING));
-        }
-        self.kill()
+        lab.nodes().iter().for_each(|node| lab.terminate(node, STOPPING));
+        (0..self.nodes()).find_map(|place| {
+            let node = &self.specs[place].id;
+            let Ok(NodeState::Dead { status, .. }) = lab.state(node) else {
+                return None;
+            };
+            let log = read_log(lab.log(node)?, sizes[place].unwrap_or_default());
+            let has_failed = log.is_crash(status) || log.is_suspect(status);
+            self.exit_of(place).filter(|_| has_failed)
+        })
     }
 
     /// How the first node that has exited did so, and the path of its log.

@@ -1,11 +1,12 @@
 //! Failures of a node that the machine's own full disk explains. They are no evidence against the store.
 
 use checker::history::{History, Nanos};
-use ordeal_model::{Doubt, DoubtKind, IncidentKind};
+use ordeal_model::{Doubt, DoubtKind, EARLIER_ERROR, IncidentKind};
 
 use super::incident::Incident;
 use crate::analysis::Conduct;
 use crate::analysis::events::DISK_FULL;
+use crate::logs::is_warning;
 
 /// How the C library, runtimes and SQLite word the errors `ENOSPC` and `EDQUOT`.
 const NO_SPACE: [&str; 6] = [
@@ -36,8 +37,10 @@ pub(super) fn remove_failures(
         let is_own_word = [IncidentKind::Crash, IncidentKind::Assertion]
             .iter()
             .any(|kind| kind.name() == what);
-        let sentence = incident.finding.sentence.to_lowercase();
-        let says_so = NO_SPACE.iter().any(|words| sentence.contains(words));
+        // A warning is no reason to exit.
+        let quotes = incident.finding.sentence.split(EARLIER_ERROR);
+        let mut quotes = quotes.filter(|it| !is_warning(it)).map(str::to_lowercase);
+        let says_so = quotes.any(|quote| NO_SPACE.iter().any(|words| quote.contains(words)));
         let mut times = incident.facts.iter().map(|(at, _)| *at);
         is_own_word && times.any(|at| was_measured(at) || says_so && !was_injected(at))
     };
@@ -82,6 +85,8 @@ mod tests {
             false,
             &[]
         ));
+        let warning = "last log line: WARN the store stops when the disk is full";
+        assert!(is_finding(warning, false, &[]));
 
         let fault = json!({"fault": "disk", "target": "all", "disk": {"kind": "full"}});
         let injected = [

@@ -137,6 +137,10 @@ pub(super) fn severity(line: &str) -> Option<Severity> {
     })
 }
 
+pub(crate) fn is_warning(line: &str) -> bool {
+    severity(line) == Some(Severity::Warning)
+}
+
 /// A line without its numbers and ids, so that repetitions are equal.
 pub(super) fn template(line: &str) -> String {
     let words = line.split(|c: char| !c.is_alphanumeric());

@@ -19,6 +19,7 @@ use crate::analysis::{Conduct, Entry, Timeline};
 pub(crate) use digest::{LogDigest, Moments};
 pub(crate) use ending::{FAILURES, SURVIVED, log_ending};
 pub use excerpt::LogExcerpt;
+pub(crate) use line::is_warning;
 
 pub const LOG: &str = "node.log";
 /// The file that dates the lines without a timestamp. Each line has a time in nanoseconds, and the log's size then.

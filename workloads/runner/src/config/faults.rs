@@ -21,7 +21,7 @@ use super::hold::Hold;
 use super::names::{at_a_node, resolve};
 use super::scope::{is_in_scope, refusal};
 use super::triggers::holds_fsyncs;
-use super::{ClusterKind, Settings};
+use super::{ClusterKind, Settings, rebuilds};
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
 /// measurements, these catch the most planted bugs in the least time (docs/evidence.md). They target leaders, and are
@@ -223,8 +223,8 @@ pub(super) fn default_set(
             let fooled = find_faketime().and_then(|_| programs.iter().try_for_each(|it| can_be_fooled(it)));
             fooled.err().map(|why| why.to_string())
         }
-        // The only member cannot be removed, and there is no other node to transfer leadership to.
-        "membership" if nodes < 2 => Some("needs 2 nodes, and the cluster has 1".to_owned()),
+        // The only member cannot be removed or rebuilt, and there is no other node to transfer leadership to.
+        "membership" | "wipe" if nodes < 2 => Some("needs 2 nodes, and the cluster has 1".to_owned()),
         _ => None,
     };
     let mut usual = Vec::new();
@@ -235,7 +235,14 @@ pub(super) fn default_set(
         let no_disk = || why_not("power-failure").filter(|_| needs_disk);
         let unpromised = || {
             let faults = resolve(name, system, nodes, &dependencies)?;
-            let is_excluded = !faults.iter().any(|fault| exclusions.permit(fault));
+            // `exercise` rebuilds a node that depends on where it writes, so that may be any of them.
+            let may_hit_excluded = |fault: &FaultSpec| {
+                let is_spared = |n| !exclusions.permit_at(&fault.kind, &NodeId::numbered(n), false);
+                workload == AnyWorkload::Exercise && rebuilds(fault) && (1..=nodes).any(is_spared)
+            };
+            let is_excluded = faults
+                .iter()
+                .all(|it| !exclusions.permit(it) || may_hit_excluded(it));
             is_excluded.then(|| EXCLUDED.to_owned())
         };
         match impossible
@@ -373,6 +380,9 @@ pub(super) fn families(
                      add [leader] to it, or choose a fault that targets any node",
                     system.name
                 );
+            }
+            if nodes == 1 && found.iter().all(|it| matches!(it.kind, FaultKind::Wipe { .. })) {
+                bail!("fault `{name}` would delete the only copy of the data; use --nodes 3");
             }
             vec![found]
         } else if let Some(name) = name.strip_prefix(PREFIX) {

@@ -104,6 +104,7 @@ mod tests {
                 "--nemesis torn-write --except power-failure",
                 "excludes `power-failure`",
             ),
+            ("--nodes 1 --nemesis wipe", "the only copy of the data"),
             ("--except power-failur", "did you mean `power-failure`"),
         ] {
             let error = Settings::typed(flags).expect_err(flags).to_string();

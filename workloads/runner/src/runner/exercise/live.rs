@@ -178,11 +178,12 @@ impl Testbed for LiveTestbed<'_> {
         let (mut fault, recorder, at) = (planned.clone(), &self.workers.recorder, self.now());
         let writer = &self.cluster.serving()[writer].id;
         let replica = self.cluster.serving().iter().rfind(|it| it.id != *writer);
+        let may_strike_writer = self.config.exclusions.permit_at(&planned.kind, writer, true);
         match fault.kind.target_mut() {
             Some(target) if rebuilds(planned) => {
                 *target = Target::Named(vec![replica.context("there is no replica")?.id.clone()]);
             }
-            Some(target @ Target::One) => *target = Target::Named(vec![writer.clone()]),
+            Some(target @ Target::One) if may_strike_writer => *target = Target::Named(vec![writer.clone()]),
             _ => {}
         }
         Note::Begin {}.record(recorder, fault.kind.name());

@@ -52,7 +52,8 @@ impl Driver<'_> {
         loop {
             let chosen = match (self.allowed(stage, step).await, target) {
                 (Err(why), _) => Err(why),
-                (Ok(allowed), Target::One) => {
+                (Ok(mut allowed), Target::One) => {
+                    allowed.retain(|node| self.may_strike(step, node));
                     let place = (self.run.config.seed as usize).wrapping_add(stage.record.len() * 7 / 3);
                     Ok(Vec::from_iter(
                         place.checked_rem(allowed.len()).map(|it| allowed[it].clone()),
@@ -85,6 +86,14 @@ impl Driver<'_> {
             }
             self.sleep_until(self.now() + RETRY).await;
         }
+    }
+
+    /// Whether the user's exclusions let the fault of `step`, if it has one, hit `node`.
+    fn may_strike(&self, step: &Step, node: &NodeId) -> bool {
+        let mut leaders = self.run.observer.leaders().into_iter();
+        let is_leader = leaders.any(|place| self.pacing.cluster.nodes[place] == *node);
+        let fault = step.verb.fault(Target::One, &[]);
+        fault.is_none_or(|it| self.run.config.exclusions.permit_at(&it, node, is_leader))
     }
 
     /// The one of the `allowed` nodes that has last claimed the highest term, without asking them.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use nemesis::{FaultSpec, NodeId};
+use nemesis::{Exclusions, FaultSpec, NodeId};
 
 use crate::config::schedule::{Turn, aimed_at};
 use crate::runner::policy::sides::Nodes;
@@ -25,12 +25,21 @@ pub(super) struct LeaderSearch {
 impl LeaderSearch {
     /// `fault`, aimed at the next node that may be the leader. The `writers`, which acknowledged writes just now, are
     /// tried first.
-    pub(super) fn next(&mut self, fault: &FaultSpec, nodes: &[NodeId], writers: &Nodes) -> Option<FaultSpec> {
+    pub(super) fn next(
+        &mut self,
+        fault: &FaultSpec,
+        nodes: &[NodeId],
+        writers: &Nodes,
+        exclusions: &Exclusions,
+    ) -> Option<FaultSpec> {
         if self.is_leaderless || nodes.len() < 2 {
             return None;
         }
         aimed_at(fault, &nodes[0])?;
-        let suspects = (self.suspects.entry(fault.kind.name())).or_insert_with(|| (0..nodes.len()).collect());
+        let is_permitted =
+            |place: &usize| aimed_at(fault, &nodes[*place]).is_some_and(|it| exclusions.permit(&it));
+        let suspects = self.suspects.entry(fault.kind.name());
+        let suspects = suspects.or_insert_with(|| (0..nodes.len()).filter(is_permitted).collect());
         let node = *suspects.intersection(writers).next().or(suspects.first())?;
         suspects.remove(&node);
         aimed_at(fault, &nodes[node])

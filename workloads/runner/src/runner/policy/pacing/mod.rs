@@ -373,6 +373,7 @@ impl<'a> Pacing<'a> {
         if !self.is_paced() {
             return None;
         }
+        let exclusions = &self.config.exclusions;
         if self.config.knows_leader() {
             // Faults of one random node could miss the leader every time.
             let is_untested = self.config.promises_failover()
@@ -380,10 +381,12 @@ impl<'a> Pacing<'a> {
                 && self.futile.is_empty()
                 && !self.config.families.iter().flatten().any(removes_leader);
             let leader = self.observer.leaders().first().copied().filter(|_| is_untested)?;
-            return aimed_at(fault, &self.cluster.nodes[leader]);
+            let leader = &self.cluster.nodes[leader];
+            let is_permitted = |it: &FaultSpec| exclusions.permit_at(&it.kind, leader, true);
+            return aimed_at(fault, leader).filter(is_permitted);
         }
         let writers = self.observer.writers(now.saturating_sub(JUST_NOW));
-        self.search.next(fault, &self.cluster.nodes, &writers)
+        self.search.next(fault, &self.cluster.nodes, &writers, exclusions)
     }
 
     /// Whether a leader search with this fault counts as a fault aimed at the leader. It does for

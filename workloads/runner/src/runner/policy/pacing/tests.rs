@@ -277,7 +277,7 @@ fn a_search_tries_the_writer_first_and_gives_up_after_every_node() {
     let nodes: Vec<NodeId> = (1..=3).map(NodeId::numbered).collect();
     let fault = FaultSpec::from(FaultKind::Kill { target: Target::One });
     let (mut search, mut tried) = (LeaderSearch::default(), Vec::new());
-    while let Some(aimed) = search.next(&fault, &nodes, &[2].into()) {
+    while let Some(aimed) = search.next(&fault, &nodes, &[2].into(), &nemesis::Exclusions::default()) {
         tried.push((aimed.to_string(), search.tried(&fault, false)));
     }
     let expected = [("kill n3", true), ("kill n1", true), ("kill n2", false)];
