@@ -40,7 +40,7 @@ fn injected(line: &str) -> Vec<(String, BTreeSet<String>)> {
         said(&command.join().unwrap())
     });
     // etcd's locks are known to be unsafe.
-    let is_expected = matches!(code, Some(0 | 2)) || code == Some(1) && line.contains("--workload lease");
+    let is_expected = matches!(code, Some(0 | 2)) || code == Some(1) && line.contains(" lease ");
     assert!(is_expected, "{line}: {out}{errors}");
     assert!(!histories.is_empty(), "{line} has no history: {out}");
     let mut faults = Vec::new();
@@ -172,7 +172,10 @@ fn all_workloads() -> Vec<String> {
 
 fn assert_no_workload_gets_an_excluded_fault(command: &str) {
     let mut seen = BTreeSet::new();
-    for workload in all_workloads() {
+    for mut workload in all_workloads() {
+        if command.starts_with("matrix") {
+            workload = workload.replace("--workload ", "--workloads ");
+        }
         let flags = "--except kill,pause,partition-leader --time-limit 4s --rate 50 --seed 1";
         let faults = faults_of(&format!("{command} {workload} {flags}"));
         let excluded = ["kill", "restart", "crash-loop", "power-failure", "wipe", "pause"];
