@@ -123,12 +123,19 @@ fn random_kills_spare_an_excluded_node_and_overlapping_kills_leave_one_node() {
 }
 
 #[test]
-fn search_for_the_leader_spares_excluded_nodes_and_passes() {
+fn run_passes_although_its_kills_must_spare_the_leader_or_other_nodes() {
     for except in ["kill-leader", "kill-n1,kill-n2"] {
         let load = "--nodes 3 --rate 50 --time-limit 6s --seed 1";
         let line = format!("run {load} --nemesis kill-one --except {except}");
         crate::services::expect(folder().path(), &line, 0);
     }
+}
+
+#[test]
+fn matrix_runs_only_the_given_workload() {
+    let line = "matrix --workload set --nodes 1 --nemesis none --rate 100 --time-limit 2s";
+    let out = crate::services::expect(folder().path(), line, 0);
+    assert!(out.contains("set") && !out.contains("register"), "{out}");
 }
 
 /// Every built-in workload, `exercise` and a user's workload, each with a system that can run it.
@@ -172,10 +179,7 @@ fn all_workloads() -> Vec<String> {
 
 fn assert_no_workload_gets_an_excluded_fault(command: &str) {
     let mut seen = BTreeSet::new();
-    for mut workload in all_workloads() {
-        if command.starts_with("matrix") {
-            workload = workload.replace("--workload ", "--workloads ");
-        }
+    for workload in all_workloads() {
         let flags = "--except kill,pause,partition-leader --time-limit 4s --rate 50 --seed 1";
         let faults = faults_of(&format!("{command} {workload} {flags}"));
         let excluded = ["kill", "restart", "crash-loop", "power-failure", "wipe", "pause"];

@@ -25,7 +25,7 @@ pub(crate) struct MatrixArgs {
     /// Comma-separated systems under test. Default: --system
     #[arg(long, value_delimiter = ',', value_name = "NAME|FILE,...")]
     pub systems: Vec<String>,
-    /// Comma-separated workloads. Default: all
+    /// Comma-separated workloads. Default: --workload if given, or else all
     #[arg(long, value_delimiter = ',', value_parser = workload, value_name = "NAME,...")]
     pub workloads: Vec<AnyWorkload>,
     /// Comma-separated sets of faults, with + between the faults of a set: none,partition,kill+pause. Default: --nemesis
@@ -72,6 +72,10 @@ impl Matrix {
         let found = systems.iter().map(|name| Ok((name, System::find(name)?)));
         let found: Vec<(&String, System)> = found.collect::<Result<_>>()?;
         let mut workloads = args.workloads.clone();
+        if workloads.is_empty() && !run.omits(Flag::Workload) {
+            workloads.push(run.workload);
+        }
+        let runs_all = workloads.is_empty();
         let known = || found.iter().flat_map(|(_, system)| AnyWorkload::all_of(system));
         if let Some(unknown) = workloads
             .iter()
@@ -79,7 +83,7 @@ impl Matrix {
         {
             bail!(unsupported_by(*unknown, &found[0].1).unwrap_or_default());
         }
-        for workload in known().filter(|_| args.workloads.is_empty()) {
+        for workload in known().filter(|_| runs_all) {
             if !workloads.contains(&workload) {
                 workloads.push(workload);
             }
