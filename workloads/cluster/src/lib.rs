@@ -14,9 +14,9 @@ pub use cluster::binary::{Binary, CACHE_LOCK, client_program, drivers, sha256};
 pub use cluster::kubernetes::{IN_POD, Kubernetes, Launch, Link, Order, STORE, pod_deletion};
 pub use cluster::{
     Boot, Cluster, ClusterSpec, DOCKER_NODES, External, Isolation, LabNetwork, LabProvisioner, LabSpec,
-    LeaderProber, LivenessProbe, NOT_ON_LOOPBACK, Project, Provisioner, Restartable, StartPlan, act,
-    assertion_files, enter, is_link_fault, loopback_reason, other_files, parse_endpoint, programs_folder,
-    states_of,
+    LeaderProber, LivenessProbe, NOT_ON_LOOPBACK, Project, Provisioner, Restartable, SavedDisks, StartPlan,
+    act, assertion_files, enter, is_link_fault, loopback_reason, other_files, parse_endpoint,
+    programs_folder, states_of,
 };
 pub use simulation::init::serve;
 pub use simulation::{AFTER_EXEC, Branch, Guest, IN_GUEST, Inputs, Simulation, Stop, kernel};

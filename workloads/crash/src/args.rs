@@ -27,7 +27,7 @@ pub struct CrashArgs {
     /// Built-in system or system file, with an optional :VARIANT. Default: kvnode, or that of the replayed finding
     #[arg(long, value_name = "NAME|FILE")]
     pub(super) system: Option<String>,
-    /// A workload of the system file, or exercise. Default: sets, appends and transactions on a few keys, or else the file's first
+    /// Any workload of `run`. Default: that of `run` for a cluster; for a single store, sets, appends and transactions
     #[arg(long, value_name = "NAME")]
     pub(super) workload: Option<String>,
     /// Record a cluster under this scenario instead of the usual situations. With `none`, record the load of a single store
@@ -49,9 +49,10 @@ pub struct CrashArgs {
     /// Number of writes in the load. Default: it grows until the store has rotated, resized or compacted its files
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), value_name = "N")]
     pub(super) writes: Option<u32>,
-    /// Time for checking states. It includes the recording of a cluster, and the growth of a load
-    #[arg(long, default_value = "1m", value_parser = duration, value_name = "TIME")]
-    pub(super) budget: Duration,
+    /// Time for checking states. It includes the recording of a cluster, and the growth of a load. Default: 1m, or up
+    /// to 10m for the trials that a pass of a cluster requires
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub(super) budget: Option<Duration>,
     /// Number of nodes, which all fail at the same instant. Default: the smallest cluster that the system allows
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub(super) nodes: Option<u8>,
@@ -101,6 +102,10 @@ pub struct CrashArgs {
 }
 
 impl CrashArgs {
+    pub(super) fn budget(&self) -> Duration {
+        self.budget.unwrap_or(Duration::from_secs(60))
+    }
+
     /// The command line that repeats this exploration, with `system` as the value of `--system`.
     pub(super) fn words(&self, system: &str) -> Vec<String> {
         let disk = self.disk.and_then(|rules| rules.to_possible_value());
@@ -119,7 +124,7 @@ impl CrashArgs {
                 "--except",
                 (!self.except.is_empty()).then(|| self.except.join(",")),
             ),
-            ("--budget", Some(format!("{}ms", self.budget.as_millis()))),
+            ("--budget", self.budget.map(|it| format!("{}ms", it.as_millis()))),
             ("--seed", Some(self.seed.to_string())),
         ];
         let mut words = vec!["crash".to_owned()];

@@ -187,7 +187,7 @@ impl Cause {
         };
         Self {
             sentence: format!(
-                "cannot tell the cause without a larger --budget: the failing state, at call {}, loses {loss}",
+                "the cause is not known: the failing state, at call {}, loses {loss}",
                 cause.point
             ),
             is_reduced: false,

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use nemesis::disk::{Deviation, Trace};
+use ordeal_model::Doubt;
 use parking_lot::{Mutex, RwLock};
 
 use super::cause::{Cause, Group, Trigger};
-use super::findings::FailureGroup;
+use super::findings::{FailureGroup, RunFinding};
 use super::names::pattern;
 use super::points::{Points, kind};
 use super::postponed::Postponed;
@@ -84,6 +85,10 @@ pub(super) struct Explored {
     pub(super) by_situation: Vec<Coverage>,
     /// For a cluster: what the budget was too short to record.
     pub(super) lacked_time: Option<String>,
+    /// The judge's findings about the recording, and those about trials that the user accepts.
+    pub(super) of_runs: Vec<RunFinding>,
+    /// The doubts about the recording and the trials.
+    pub(super) doubts: Vec<Doubt>,
     /// Why it could not continue.
     pub(super) doubt: Option<String>,
     /// Notes for the report about what was not tested.

@@ -31,6 +31,17 @@ pub(super) struct FailingStates {
     pub(super) states: u64,
 }
 
+/// A finding of the judge that needs no crash state, or that the user accepts whatever its state.
+#[derive(Clone)]
+pub(super) struct RunFinding {
+    pub(super) finding: Finding,
+    /// Where it was made, and what the store did.
+    pub(super) sentence: String,
+    /// The folder of its run.
+    pub(super) run: Image,
+    pub(super) after: Duration,
+}
+
 /// The failures that have one cause.
 pub(super) struct FailureGroup {
     /// The cause of the one failure that is kept as the example.
@@ -62,6 +73,8 @@ pub(super) struct FailureGroup {
     pub(super) rerun: Option<Arc<Recording>>,
     /// For a cluster: where it crashed, and how it was started.
     pub(super) scene: Option<Scene>,
+    /// The folder of the trial that shows it.
+    pub(super) trial: Option<Image>,
     pub(super) signature: Signature,
     /// The known bugs that accept it.
     pub(super) known: Vec<KnownBug>,
@@ -154,6 +167,7 @@ impl FailureGroup {
             recovery: None,
             rerun: None,
             scene: None,
+            trial: None,
             known: Vec::new(),
             code: Vec::new(),
             sites: None,

@@ -53,7 +53,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, FromArgMatches};
 use nemesis::backend::lab::LabHandle;
 use ordeal_model::redacted::{remember, write_report};
-use ordeal_model::{Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole};
+use ordeal_model::{Doubt, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole};
 use ordeal_runner::TerminationSignals;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
@@ -95,6 +95,15 @@ pub struct Crash {
     saved: Option<(Saved, PathBuf)>,
 }
 
+/// The result of `--replay`.
+#[derive(Default)]
+struct Replayed {
+    violation: Option<workload::Violation>,
+    /// The ends of the nodes' logs.
+    logs: String,
+    doubt: Option<Doubt>,
+}
+
 impl Crash {
     pub fn new(args: CrashArgs) -> Result<Self> {
         let read = |folder: &PathBuf| anyhow::Ok((Saved::read(folder)?, folder.canonicalize()?));
@@ -126,11 +135,9 @@ impl Crash {
             );
             let system = system::find(&args, typed)?;
             let setup = Setup::new(&system, &args, saved)?;
-            let (replayed, nodes) = (
-                saved.map(|it| &it.source),
-                setup.as_ref().map(|it| it.config.nodes),
-            );
-            let subject = Arc::new(SystemSubject::new(&args, (typed, system), replayed, nodes)?);
+            let replayed = saved.map(|it| &it.source);
+            let recorded = setup.as_ref().map(|it| &it.config);
+            let subject = Arc::new(SystemSubject::new(&args, (typed, system), replayed, recorded)?);
             (
                 subject.source.clone(),
                 subject.clone(),
@@ -138,12 +145,6 @@ impl Crash {
             )
         };
         let mut profile = subject.profile();
-        if cluster
-            .as_ref()
-            .is_some_and(|(_, it)| !cluster::checks_data(&it.config))
-        {
-            "the cluster becomes ready".clone_into(&mut profile.promise);
-        }
         profile.known_bugs.extend(args.known_bug.iter().cloned());
         let actions = Vec::from_iter(profile.actions.iter().map(String::as_str));
         ordeal_model::validate(&profile.known_bugs, &actions).map_err(anyhow::Error::msg)?;
@@ -213,7 +214,7 @@ impl Crash {
     fn explore(&self, dir: &RunDir, handle: &LabHandle) -> Result<Grade> {
         let (started, args) = (Instant::now(), &self.args);
         let mut tester = self.subject.tester(dir, handle)?;
-        let recording = on_thread(move || tester.record(args.budget))?;
+        let recording = on_thread(move || tester.record(args.budget()))?;
         let (mut timeline, load) = (Timeline::new(&recording), &recording.load);
         let calls = timeline.calls.len();
         write_whole(&dir.join("calls.txt"), page::calls(&timeline).as_bytes())?;
@@ -249,7 +250,7 @@ impl Crash {
             profile: &self.profile,
             seed: args.seed,
             started,
-            deadline: Instant::now() + args.budget.saturating_sub(spent),
+            deadline: Instant::now() + args.budget().saturating_sub(spent),
             interrupted: &interrupted,
             limit: args.within.and_then(|time| started.checked_add(time)),
             enough: args.enough,
@@ -289,7 +290,8 @@ impl Crash {
         (calls, distinct): (usize, usize),
         doubt: Option<String>,
     ) -> Result<Grade> {
-        let (timeline, has_failed) = (plan.timeline, !explored.findings.is_empty());
+        let timeline = plan.timeline;
+        let has_failed = !explored.findings.is_empty() || !explored.of_runs.is_empty();
         unseen::review(&timeline.recording.traces, &mut explored);
         explored.findings = findings::merged(explored.findings);
         explored.doubt = explored.doubt.or_else(|| sites::doubt(&explored.findings));
@@ -303,6 +305,10 @@ impl Crash {
                 timeline,
                 &self.source,
             )?;
+        }
+        for (place, finding) in (explored.findings.len()..).zip(&explored.of_runs) {
+            let folder = results::folder_of(dir.path(), place).join(saved::TRIAL);
+            finding.run.save(&folder)?;
         }
         let context = results::Context {
             plan,
@@ -354,7 +360,7 @@ impl Crash {
         let (tracer, folder) = (Tracer::new().map(Arc::new), dir.join("2"));
         let rerun = &Rerun {
             tracer: tracer.as_ref().ok().cloned(),
-            limit: (self.args.budget / if needs_sites { 1 } else { 4 })
+            limit: (self.args.budget() / if needs_sites { 1 } else { 4 })
                 .max(LEAST_RERUN)
                 .min(left),
             writes: plan.timeline.past(last).writes.len() + store::CLIENTS,
@@ -439,7 +445,7 @@ impl Crash {
         };
         let plan = Plan {
             points: &points,
-            deadline: Instant::now() + self.args.budget.max(LEAST_RERUN),
+            deadline: Instant::now() + self.args.budget().max(LEAST_RERUN),
             started: Instant::now(),
             enough: Some(0),
             ..plan
@@ -489,7 +495,7 @@ impl Crash {
             // In a hunt, it does, and so does the recording.
             let latest = plan
                 .limit
-                .map_or(deadline, |limit| limit.min(plan.started + self.args.budget));
+                .map_or(deadline, |limit| limit.min(plan.started + self.args.budget()));
             Plan {
                 deadline: deadline.min(latest),
                 ..plan
@@ -541,11 +547,23 @@ impl Crash {
             Some((subject, setup)) => cluster::replay(subject, setup, (saved, folder), (&dir, handle)),
             None => {
                 let mut tester = self.subject.tester(&dir, handle)?;
-                Ok((saved.test(folder, &mut *tester)?, tester.log(20)))
+                Ok(Replayed {
+                    violation: saved.test(folder, &mut *tester)?,
+                    logs: tester.log(20),
+                    doubt: None,
+                })
             }
         });
         dir.release()?;
-        let (violation, logs) = tested?;
+        let Replayed {
+            violation,
+            logs,
+            doubt,
+        } = tested?;
+        if let (None, Some(doubt)) = (&violation, doubt) {
+            nemesis::say!("unknown: {}", doubt.message);
+            return Ok(Grade::Inconclusive);
+        }
         if violation.is_some()
             && let Some(commands) = &saved.source.commands
         {

@@ -8,6 +8,7 @@ use ordeal_report::{Escaped, STYLE, document};
 use super::cause::{Lost, LostFile, describe};
 use super::explore::Explored;
 use super::results::{FindingResult, Summary};
+use super::saved::TRIAL;
 use super::timeline::Timeline;
 
 /// The calls that are drawn before and after a window.
@@ -119,9 +120,19 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
         let _ = writeln!(
             body,
             "</pre>\n<p>Check a fix with <code>{}</code>, or open this state with <code>{}</code>. \
-             <a href=\"findings/{number}/store.log\">The store's log</a></p></section>",
+             <a href=\"findings/{number}/store.log\">The store's log</a></p>{}</section>",
             Escaped(finding.command("replay")),
-            Escaped(finding.command("crash --replay"))
+            Escaped(finding.command("crash --replay")),
+            trial_link(number, finding)
+        );
+    }
+    for (number, finding) in (1..).zip(&results.findings).filter(|(_, it)| !it.has_state()) {
+        let _ = writeln!(
+            body,
+            "<section><h2>{number}. {}</h2>\n<p>{}</p>{}</section>",
+            prose(&finding.cause),
+            prose(&finding.facts().join(" ")),
+            trial_link(number, finding)
         );
     }
     let policy = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'; img-src data:\">\n";
@@ -131,6 +142,12 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
         policy,
         &(body + "</main>\n"),
     )
+}
+
+fn trial_link(number: usize, finding: &FindingResult) -> String {
+    let link =
+        |_| format!("<p><a href=\"findings/{number}/{TRIAL}/report.html\">The run that shows it</a></p>");
+    finding.trial.as_ref().map(link).unwrap_or_default()
 }
 
 /// Text in which backticks mark code.

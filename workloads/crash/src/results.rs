@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::LostFile;
 use super::explore::{Explored, Plan};
-use super::findings::FailureGroup;
+use super::findings::{FailureGroup, RunFinding};
 use super::names::pattern;
 use super::rounds::COUNTLESS;
+use super::saved::TRIAL;
 use super::scene::{Coverage, Scene};
 use super::subject::Subject;
 use super::workload::{Symptom, Violation};
@@ -122,6 +123,9 @@ pub struct FindingResult {
     pub states: u64,
     pub seconds: f64,
     folder: PathBuf,
+    /// The run that shows it, which `workloads analyze` reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) trial: Option<PathBuf>,
 }
 
 /// The circumstances of an exploration, which its results report along with the findings.
@@ -147,6 +151,9 @@ pub(super) fn folder_of(dir: &Path, place: usize) -> PathBuf {
 /// The findings in an exploration's folder, in order. A folder from before signatures has none.
 pub fn findings(folder: &Path) -> Vec<Finding> {
     let finding = |it: FindingResult| {
+        if !it.has_state() {
+            return Some(of_crash_state(it.signature?, it.known));
+        }
         let evidence = if it.reaction.is_some() {
             "The same load passes without the disk error."
         } else if it.kill_is_enough {
@@ -214,7 +221,9 @@ impl Summary {
             ..
         } = context.plan;
         let (promise, known) = (&profile.promise, &profile.known_bugs);
-        let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
+        let of_states = explored.findings.iter().map(FailureGroup::finding);
+        let identities =
+            Vec::from_iter(of_states.chain(explored.of_runs.iter().map(|it| it.finding.clone())));
         let assessment = Assessment::new(identities.clone(), doubts(context, explored));
         let inconclusive = assessment.listed_doubts().into_iter().next();
         let (verdict, headline) = match assessment.validity() {
@@ -235,7 +244,10 @@ impl Summary {
             }
         };
         let mut notes = [notes(context.plan, explored, verdict), context.notes.clone()].concat();
-        for bug in known {
+        for bug in known
+            .iter()
+            .filter(|bug| !explored.of_runs.iter().any(|it| it.finding.fits(&bug.signature)))
+        {
             let accepted = explored.findings.iter().find(|group| group.known.contains(bug));
             let seen = accepted.map(|group| {
                 of_crash_state(
@@ -282,7 +294,19 @@ impl Summary {
             states: finding.states,
             seconds: finding.after.as_secs_f64(),
             folder: folder_of(context.dir, place),
+            trial: (finding.trial.as_ref()).map(|_| folder_of(context.dir, place).join(TRIAL)),
         };
+        let of_run = |(place, it): (usize, &RunFinding)| FindingResult {
+            signature: Some(it.finding.signature.clone()),
+            known: it.finding.known.clone(),
+            cause: it.sentence.clone(),
+            seconds: it.after.as_secs_f64(),
+            folder: folder_of(context.dir, place),
+            trial: Some(folder_of(context.dir, place).join(TRIAL)),
+            ..FindingResult::default()
+        };
+        let mut findings = Vec::from_iter(explored.findings.iter().enumerate().map(finding));
+        findings.extend((findings.len()..).zip(&explored.of_runs).map(of_run));
         Self {
             ordeal: 1,
             verdict,
@@ -321,7 +345,7 @@ impl Summary {
             },
             images_opened: context.distinct,
             seconds: context.plan.started.elapsed().as_secs_f64(),
-            findings: explored.findings.iter().enumerate().map(finding).collect(),
+            findings,
             notes,
         }
     }
@@ -380,7 +404,12 @@ impl Summary {
             for line in finding.code.iter().chain(&finding.facts()) {
                 let _ = writeln!(text, "   {line}");
             }
-            let _ = writeln!(text, "   reproduce with: {}", finding.command("crash --replay"));
+            if let Some(trial) = &finding.trial {
+                let _ = writeln!(text, "   proof: {}", trial.join("report.html").display());
+            }
+            if finding.has_state() {
+                let _ = writeln!(text, "   reproduce with: {}", finding.command("crash --replay"));
+            }
             let _ = writeln!(text, "   check a fix with: {}", finding.command("replay"));
         }
         let _ = writeln!(text, "\n{}", self.coverage());
@@ -394,8 +423,24 @@ impl Summary {
 }
 
 impl FindingResult {
+    /// Whether its folder has a state of the disks.
+    pub(super) fn has_state(&self) -> bool {
+        !self.effect.is_empty()
+    }
+
     /// The sentences that follow the cause.
     pub(super) fn facts(&self) -> Vec<String> {
+        let mut facts = if self.has_state() {
+            self.facts_of_state()
+        } else {
+            Vec::new()
+        };
+        facts.extend(self.signature.iter().map(|it| format!("Signature: `{it}`.")));
+        facts.extend(self.known.iter().map(|reason| format!("Known bug: {reason}")));
+        facts
+    }
+
+    fn facts_of_state(&self) -> Vec<String> {
         let fault = if self.kill_is_enough {
             "a kill"
         } else if self.first_failure.is_some() {
@@ -440,8 +485,6 @@ impl FindingResult {
             "Failing states with this cause: {} ({symptoms}).",
             count(self.states)
         ));
-        facts.extend(self.signature.iter().map(|it| format!("Signature: `{it}`.")));
-        facts.extend(self.known.iter().map(|reason| format!("Known bug: {reason}")));
         facts
     }
 
@@ -470,7 +513,7 @@ fn reaction(finding: &FailureGroup) -> Option<String> {
 /// Why the absence of findings is not a pass.
 fn doubts(context: &Context<'_>, explored: &Explored) -> Vec<Doubt> {
     let is_interrupted = context.plan.interrupted.load(Relaxed);
-    let mut doubts = Vec::new();
+    let mut doubts = explored.doubts.clone();
     if let Some(failure) = &context.plan.timeline.recording.load.failure {
         doubts.push(DoubtKind::CutShort.because(format!("the load ended early: {failure}")));
     }

@@ -24,8 +24,12 @@ const FILE: &str = "finding.json";
 const OUTPUT: &str = "stdin";
 /// The file with a cluster's history up to the crash.
 pub(super) const HISTORY: &str = "recording.jsonl";
+/// The file with the calls to its load up to then. Version 2 lacks it.
+pub(super) const CALLS: &str = "load.json";
+/// The folder of the run that shows the finding.
+pub(super) const TRIAL: &str = "trial";
 /// The newest version of the folder's format. Only a cluster's finding needs it, so the others have version 1.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 /// The folders, below a node's, of its data and of its other files.
 const PARTS: [&str; 2] = ["data", "files"];
 
@@ -36,7 +40,7 @@ pub(super) struct Source {
     pub(super) system: String,
     pub(super) bug: Option<String>,
     pub(super) nodes: usize,
-    /// The user's own workload, if that was the load.
+    /// The workload, unless the load was that of a single store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) workload: Option<SavedWorkload>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -144,6 +148,10 @@ impl Saved {
         }
         if let Some(scene) = &finding.scene {
             write_whole(&folder.join(HISTORY), &scene.history)?;
+            write_whole(&folder.join(CALLS), &serde_json::to_vec(&scene.calls)?)?;
+        }
+        if let Some(trial) = &finding.trial {
+            trial.save(&folder.join(TRIAL))?;
         }
         if own.is_some() {
             write_whole(&folder.join("calls.txt"), page::calls(timeline).as_bytes())?;
@@ -179,6 +187,11 @@ impl Saved {
             path.display()
         );
         Ok(saved)
+    }
+
+    /// Whether the folder has [`CALLS`].
+    pub(super) fn has_calls(&self) -> bool {
+        self.ordeal >= 3
     }
 
     /// Each node's data in `folder`, and its other files.

@@ -1,6 +1,9 @@
 //! Where a cluster crashed, and how much of each situation was checked.
 
 use nemesis::NodeId;
+use nemesis::fault::effect::ProcessChange;
+use nemesis::fault::script::Step;
+use ordeal_model::LoadCall;
 use serde::{Deserialize, Serialize};
 
 /// Where a cluster crashed, and how it is started again. Nodes are numbered from 0.
@@ -16,9 +19,18 @@ pub(super) struct Scene {
     /// How many writes follow the recovery, so that the nodes create files again.
     #[serde(default)]
     pub(super) further_writes: usize,
+    /// The situation's steps, if they are repeated after those writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) repeated: Vec<Step>,
+    /// How the nodes failed, if they were not just killed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) failure: Option<ProcessChange>,
     /// The lines of the history before the crash.
     #[serde(skip)]
     pub(super) history: Vec<u8>,
+    /// The calls to the load before the crash.
+    #[serde(skip)]
+    pub(super) calls: Vec<LoadCall>,
 }
 
 impl Scene {

@@ -9,8 +9,9 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use nemesis::backend::lab::LabHandle;
 use nemesis::disk::{Image, Rules, Trace};
-use ordeal_judge::ExitLog;
-use ordeal_model::{Durability, KnownBug, RunDir};
+use ordeal_cluster::Restartable;
+use ordeal_judge::{ExitLog, failed_check_in};
+use ordeal_model::{Durability, KnownBug, RunDir, System};
 use parking_lot::Mutex;
 
 use super::injection::Injection;
@@ -127,6 +128,17 @@ pub(super) fn with_quote(how: String, log: &Path) -> String {
         Some(log) => format!("{how}; {:.400}", log.quote()),
         None => how,
     }
+}
+
+/// The first failed check that a node of `cluster` has logged, as the judge finds it in any run.
+pub(super) fn logged_assertion(cluster: &Restartable, system: &System) -> Option<Violation> {
+    cluster.specs.iter().find_map(|spec| {
+        let (finding, line) = failed_check_in(&spec.log, &system.fatal_log)?;
+        Some(Violation::of_assertion(
+            &finding,
+            format!("the store logs \"{}\"", line.trim()),
+        ))
+    })
 }
 
 /// A result, or an error of the harness. Other threads wait while one computes it.

@@ -12,7 +12,7 @@ use nemesis::disk::Trace;
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::{Binary, Boot, Exerciser, LabSpec, Restartable, StartPlan};
 use ordeal_model::{AnyWorkload, DriverKind, Durability, EXERCISE, OwnWorkload, RunDir, System, SystemFiles};
-use ordeal_runner::{default_recovery_limit, exclusions, is_in_scope, promises_recovery};
+use ordeal_runner::{Settings, default_recovery_limit, exclusions, is_in_scope, promises_recovery};
 use parking_lot::Mutex;
 
 use super::args::CrashArgs;
@@ -107,13 +107,13 @@ pub(super) fn operator_actions(system: &System, nodes: usize) -> impl Iterator<I
 }
 
 impl SystemSubject {
-    /// `typed` is the value of `--system`, and `replayed` the source of the finding to replay. `cluster` is the number
-    /// of nodes, if they are recorded in their situations.
+    /// `typed` is the value of `--system`, and `replayed` the source of the finding to replay. `cluster` has the
+    /// settings of the recording, if the nodes are recorded in their situations.
     pub(super) fn new(
         args: &CrashArgs,
         (typed, system): (&str, System),
         replayed: Option<&Source>,
-        cluster: Option<usize>,
+        cluster: Option<&Settings>,
     ) -> Result<Self> {
         let writes = args.writes.map(|writes| writes as usize);
         if let (None, Some(why)) = (cluster, unsupported(&system)) {
@@ -137,7 +137,7 @@ impl SystemSubject {
             .min();
         let nodes = replayed
             .map(|saved| saved.nodes)
-            .or(cluster)
+            .or(cluster.map(|it| it.nodes))
             .or(args.nodes.map(usize::from))
             .or(fewest)
             .unwrap_or(1);
@@ -166,9 +166,13 @@ impl SystemSubject {
                     .or(system.exercise.as_ref().map(|_| EXERCISE.to_owned())),
             )
         };
-        let own = match replayed {
-            Some(saved) => saved.workload.clone(),
-            None => (args.workload.clone().or_else(first_own)).map(|name| SavedWorkload {
+        let own = match (cluster, replayed) {
+            (Some(config), _) => Some(SavedWorkload {
+                name: config.workload.name().to_owned(),
+                seed: config.seed,
+            }),
+            (None, Some(saved)) => saved.workload.clone(),
+            (None, None) => (args.workload.clone().or_else(first_own)).map(|name| SavedWorkload {
                 name,
                 seed: args.seed,
             }),
@@ -190,12 +194,12 @@ impl SystemSubject {
                 );
                 Box::new(Exercise::new(writes.unwrap_or(0)))
             }
-            Some(SavedWorkload { name, seed }) => {
+            Some(SavedWorkload { name, seed }) if cluster.is_none() => {
                 let program = OwnWorkload::examine(AnyWorkload::own(name), &system, *seed)?;
                 let missing = || format!("the file of system {} has no [workload.{name}]", system.name);
                 Box::new(Own::new(program.with_context(missing)?, &system, *seed, writes)?)
             }
-            None => Box::new(KeyValue::new(&system, args.seed)),
+            _ => Box::new(KeyValue::new(&system, args.seed)),
         };
         Ok(Self {
             source: Source {
@@ -229,6 +233,12 @@ impl SystemSubject {
         self.binary.get().expect("prepared")
     }
 
+    /// The files of `[node.files]` whose saved copies have the paths and the settings of another exploration.
+    pub(super) fn renewed_files(&self) -> Vec<String> {
+        let names = self.system.node.files.keys().filter(|_| self.is_replay);
+        names.map(ToString::to_string).collect()
+    }
+
     /// A cluster that has not been started, and whose requests time out after `timeout`.
     pub(super) fn restartable(&self, dir: &RunDir, timeout: Duration) -> Result<Restartable> {
         let start = StartPlan {
@@ -249,19 +259,13 @@ impl SystemSubject {
             net: Net::Auto,
             host_port: None,
             adapt: None,
+            saved: None,
         };
         let mut cluster = Restartable::new(&plan, timeout)?;
         if let Some(reads) = self.workload.own_reads() {
             cluster.client = cluster.client.clone().verbatim(Some(reads));
         }
-        if self.is_replay {
-            // The saved copies have the paths and the settings of the original exploration.
-            self.system
-                .node
-                .files
-                .keys()
-                .try_for_each(|name| cluster.pin(name))?;
-        }
+        cluster.pin(&self.renewed_files())?;
         Ok(cluster)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use checker::history::Value;
-use ordeal_model::{Durability, Invocation};
+use ordeal_model::{Durability, Finding, Invocation};
 use serde::{Deserialize, Serialize};
 
 /// One step of the recorded load. One client performs them in order.
@@ -55,6 +55,8 @@ pub(super) enum Symptom {
     WrongData,
     /// The command of `--check` fails.
     CheckFailed,
+    /// It reports a failed check of its own.
+    Assertion,
 }
 
 impl Symptom {
@@ -64,6 +66,7 @@ impl Symptom {
             Self::LostWrite => "lost write",
             Self::WrongData => "wrong data",
             Self::CheckFailed => "check failed",
+            Self::Assertion => "assertion",
         }
     }
 }
@@ -75,7 +78,7 @@ pub(super) struct Violation {
     pub(super) text: String,
     /// Whether it showed only after the writes that follow the recovery.
     pub(super) is_delayed: bool,
-    /// Whether a single store exited by itself, which no slowness of the machine explains.
+    /// Whether the store exited by itself, which no slowness of the machine explains.
     pub(super) has_exited: bool,
     pub(super) check: Option<CheckFailure>,
     /// The name of the request of `[exercise]` whose effect is wrong.
@@ -93,6 +96,19 @@ impl Violation {
         let check = self.check.as_ref();
         (check.map(|check| (check.status.clone(), check.words.clone())))
             .or_else(|| Some((self.request.clone()?, String::new())))
+    }
+
+    /// The store has failed one of its own checks, as the judge's `finding` says.
+    pub(super) fn of_assertion(finding: &Finding, text: String) -> Self {
+        let check = CheckFailure {
+            status: Symptom::Assertion.label().to_owned(),
+            line: finding.messages.first().cloned().unwrap_or_default(),
+            words: finding.signature.line.clone().unwrap_or_default(),
+        };
+        Self {
+            check: Some(check),
+            ..Self::new(Symptom::Assertion, text)
+        }
     }
 
     pub(super) fn new(symptom: Symptom, text: String) -> Self {

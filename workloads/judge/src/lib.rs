@@ -29,8 +29,8 @@ pub use judge::failure::{Breakage, Observations, Symptom, anomaly_name, is_ackno
 pub use judge::findings::CheckedRun;
 pub use judge::{
     Baseline, Check, Checked, DIFFERENT_ADDRESSES, DumpCheck, Exercised, FATAL_LOG, FEWEST_FAILURES,
-    HAS_CONTROLS, Incident, Judgement, KnownBugRequest, NOT_CHECKED, Request, Run, gave_up, incidents,
-    is_about_io, lasting_errors, may_be_known, of_crash_state, undecided, violation,
+    HAS_CONTROLS, Incident, Judgement, KnownBugRequest, NOT_CHECKED, Request, Run, failed_check_in, gave_up,
+    incidents, is_about_io, lasting_errors, may_be_known, of_crash_state, undecided, violation,
 };
 pub use logs::digest::{LogDigest, reached};
 pub use logs::exit_log::ExitLog;

@@ -63,10 +63,10 @@ pub use verdict::company::{Company, Demands, Review};
 pub use verdict::situation::{Situation, Situations};
 pub use verdict::{Assessment, Doubt, DoubtKind, Grade, Validity};
 pub use workload::{
-    AnyWorkload, BROKER, DEFAULT, Drain, Load, LoadOptions, NoLoad, OwnWorkload, Phase, READ_TOGETHER,
-    READING_TXN, REPEATED_APPEND, Reserved, Retry, SEARCHABLE, Say, Stress, Timing, Values, WRITE_ONCE,
-    WRITING_TXN, Weighed, Workload, all_workloads, invocation_of, is_checked_at_the_end, reserve,
-    scan_request, weigh, with_values,
+    AnyWorkload, BROKER, DEFAULT, Drain, Load, LoadCall, LoadJournal, LoadOptions, NoLoad, OwnWorkload,
+    Phase, READ_TOGETHER, READING_TXN, REPEATED_APPEND, Reserved, Retry, SEARCHABLE, Say, Stress, Timing,
+    Values, WRITE_ONCE, WRITING_TXN, Weighed, Workload, all_workloads, calls_of, invocation_of,
+    is_checked_at_the_end, reserve, resume_load, scan_request, weigh, with_values,
 };
 
 pub mod disks {

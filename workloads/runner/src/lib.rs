@@ -21,8 +21,10 @@ pub use config::{
     is_fault, is_fault_of, is_in_scope, is_workload, killed, latest, prefers_write_once, promises_recovery,
     require_lab, simulates_disk, unsupported_by, workload,
 };
+pub use runner::analyze::silent::{Judged, judge_silently};
 pub use runner::player::{Player, exerciser, with_player};
 pub use runner::process::signals::TerminationSignals;
+pub use runner::trial::Trial;
 pub use runner::{DEADLINE, UNTRIED_FILE, Untried, analyze, guest_inputs, mark_as_tried, run_to_stop};
 
 pub mod control {

@@ -174,6 +174,7 @@ fn supervise(args: &UpArgs, system: &System, network: LabNetwork) -> Result<()> 
         net: args.net,
         host_port: args.port,
         adapt: None,
+        saved: None,
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

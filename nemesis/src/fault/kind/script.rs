@@ -230,6 +230,19 @@ impl Verb {
         }
     }
 
+    /// Like [`Self::target`], for the steps that inject a fault into the nodes themselves.
+    pub fn target_mut(&mut self) -> Option<&mut Target> {
+        match self {
+            Self::Isolate(target)
+            | Self::Kill(target)
+            | Self::Pause(target)
+            | Self::Stop(target)
+            | Self::PowerFailure(target)
+            | Self::Restart(target) => Some(target),
+            _ => None,
+        }
+    }
+
     /// The fault that it injects, with `target` in place of its own. `others` are the remaining nodes, if they are known.
     pub fn fault(&self, target: Target, others: &[NodeId]) -> Option<FaultKind> {
         Some(match self {

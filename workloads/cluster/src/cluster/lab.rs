@@ -19,6 +19,7 @@ use super::network::{LabNetwork, routing, with_loopback_advice};
 use super::placeholders::{self, Viewer, endpoint};
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::{LivenessProbe, Probe, Roles};
+use super::saved::SavedDisks;
 use super::shell::{self, Script};
 use super::{Cluster, Member, assertion_output, binary};
 use crate::simulation::HINT;
@@ -35,6 +36,7 @@ pub struct LabProvisioner {
     network: LabNetwork,
     seat: Option<LabHandle>,
     adapt: Option<Box<Adapt>>,
+    saved: Option<SavedDisks>,
 }
 
 /// Changes what a node runs, or its disk.
@@ -51,6 +53,7 @@ impl LabProvisioner {
             network,
             seat: None,
             adapt: None,
+            saved: None,
         })
     }
 
@@ -64,7 +67,14 @@ impl LabProvisioner {
             network: LabNetwork::Namespaces(lab::Net::Auto),
             seat: Some(seat),
             adapt: Some(adapt),
+            saved: None,
         }
+    }
+
+    /// Makes the nodes wait on these disks for [`Cluster::start_saved`].
+    pub fn on_disks(mut self, saved: SavedDisks) -> Self {
+        self.saved = Some(saved);
+        self
     }
 }
 
@@ -108,6 +118,7 @@ impl Provisioner for LabProvisioner {
             },
             host_port: None,
             adapt: self.adapt.as_deref(),
+            saved: self.saved.as_ref(),
         };
         Cluster::launch(
             self.seat.take().context("the lab was not entered")?,
@@ -148,6 +159,7 @@ pub struct LabSpec<'a> {
     /// The first node's port on the host's loopback; the other nodes get the next ones. Default: any free ports.
     pub host_port: Option<u16>,
     pub adapt: Option<&'a Adapt>,
+    pub saved: Option<&'a SavedDisks>,
 }
 
 impl Cluster {
@@ -182,6 +194,9 @@ impl Cluster {
         let mut specs = specs.collect::<Result<Vec<_>>>()?;
         if let Some(adapt) = plan.adapt {
             specs.iter_mut().for_each(adapt);
+        }
+        if let Some(saved) = plan.saved {
+            saved.restore(&mut specs)?;
         }
         // Simulated disks and fake clocks have overhead, so enable them only if a fault needs them.
         let wants = |abilities: &[Ability]| {
@@ -251,6 +266,10 @@ impl Cluster {
         };
         let mut cluster = Self::assemble(parts, plan.start.system, plan.start.dir)?;
         cluster.roles = roles(plan, deployment)?;
+        if plan.saved.is_some() {
+            cluster.roles.deferred.get_mut().clear();
+            cluster.roles.after_start.get_mut().clear();
+        }
         let mut nemesis = cluster.nemesis.lock();
         nemesis.lose_replies_with(replies);
         if plan.start.system.scope.exits_on_stall {

@@ -26,6 +26,7 @@ mod proxies;
 mod replicas;
 mod restartable;
 mod roles;
+mod saved;
 mod shell;
 mod spec;
 
@@ -61,6 +62,7 @@ pub use provisioner::{Provisioner, StartPlan};
 pub use replicas::states_of;
 pub use restartable::{Boot, Restartable, other_files};
 pub use roles::LivenessProbe;
+pub use saved::SavedDisks;
 pub use spec::ClusterSpec;
 
 use crate::client::grpc::Grpc;

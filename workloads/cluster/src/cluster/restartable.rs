@@ -14,6 +14,7 @@ use ordeal_model::{System, embedded};
 use super::joining::await_leader;
 use super::lab::{DATA, LabSpec, roles, spec, stops};
 use super::placeholders::endpoint;
+use super::saved::{renewed_files, restore_dir};
 use super::shell::{self, Script};
 use super::{Member, READY_EVERY, STOPPING, ask_to_stop, binary, programs};
 use crate::client::Client;
@@ -50,8 +51,8 @@ pub struct Restartable {
     after_start: Vec<(NodeId, Script)>,
     allows_extra_key: bool,
     stops: Vec<Vec<String>>,
-    /// Files that replace those of a restored directory.
-    pinned: Vec<(PathBuf, Vec<u8>)>,
+    /// For each node, the files that replace those of a restored directory.
+    pinned: Vec<Vec<(PathBuf, Vec<u8>)>>,
     programs: Option<Arc<Programs>>,
     lab: Option<Lab>,
 }
@@ -104,7 +105,7 @@ impl Restartable {
             allows_extra_key: roles.allows_extra_key,
             stops: stops(plan)?,
             programs,
-            pinned: Vec::new(),
+            pinned: vec![Vec::new(); nodes],
             lab: None,
         })
     }
@@ -187,12 +188,10 @@ impl Restartable {
             .collect()
     }
 
-    /// Makes [`Self::start_on`] keep each node's file `name` as it is now, unless `before_start` may have edited it.
-    pub fn pin(&mut self, name: impl AsRef<Path>) -> Result<()> {
-        for spec in self.specs.iter().filter(|spec| spec.commands.prepare.is_empty()) {
-            let path = spec.dir.join(&name);
-            self.pinned.push((path.clone(), std::fs::read(path)?));
-        }
+    /// Makes [`Self::start_on`] keep each node's files with these `names` as they are now.
+    pub fn pin(&mut self, names: &[String]) -> Result<()> {
+        let each = self.specs.iter().map(|spec| renewed_files(spec, names));
+        self.pinned = each.collect::<Result<_>>()?;
         Ok(())
     }
 
@@ -244,21 +243,12 @@ impl Restartable {
         self.specs
             .iter_mut()
             .for_each(|spec| spec.commands.prepare.clear());
-        for (spec, dir) in self.specs.iter().zip(dirs) {
-            dir.save(&spec.dir)?;
-            // A saved link must not redirect what is written or emptied next.
-            let own = [spec.data.clone(), spec.log.clone(), spec.dir.join(FORKS)];
-            let written = own.iter().chain(self.pinned.iter().map(|(path, _)| path));
-            written
-                .filter(|path| path.is_symlink())
-                .try_for_each(std::fs::remove_file)?;
+        for ((spec, dir), pinned) in self.specs.iter().zip(dirs).zip(&self.pinned) {
+            restore_dir(spec, dir, pinned)?;
             if boot == Boot::Forked {
                 std::fs::write(spec.dir.join(FORKS), "")?;
             }
         }
-        self.pinned
-            .iter()
-            .try_for_each(|(path, bytes)| std::fs::write(path, bytes))?;
         self.replace_data(data)?;
         match handle {
             Some(handle) => self.start_lab(handle, boot, record_limit),

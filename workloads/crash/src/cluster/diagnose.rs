@@ -4,13 +4,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use anyhow::Result;
+use ordeal_model::{Doubt, DoubtKind};
 
 use super::explore::{BugKey, ClusterExplorer};
 use super::name;
-use super::oracle::PROBES;
-use super::restart::{Patience, Restarter};
+use super::restart::Restarter;
+use super::state::Patience;
+use super::trial::Tried;
 use crate::cause::{Cause, Trigger, describe};
-use crate::explore::{LEAST_OVERTIME, LOG_LINES};
+use crate::explore::LEAST_OVERTIME;
 use crate::findings::FailureGroup;
 use crate::timeline::Loss;
 use crate::workload::{Symptom, Violation};
@@ -25,42 +27,94 @@ fn failure(violation: &Violation) -> BugKey {
 }
 
 impl ClusterExplorer<'_> {
-    /// Makes a finding of a state that has failed a brief test, if it also fails a full one while no other test runs.
+    /// Follows up the brief test of a state. A failure or a doubt gets a full trial, while no other test runs.
     pub(super) fn examine(
         &self,
         restarter: &mut Restarter<'_>,
         (point, losses): (usize, Vec<Loss>),
-        suspicion: &Violation,
+        brief: Tried,
         screens: bool,
     ) -> Result<()> {
-        if self.is_settled(suspicion) {
+        let (suspicions, gaps) = self
+            .own_doubts(&brief)
+            .into_iter()
+            .partition(|it| it.kind.is_suspicion());
+        let gaps: Vec<Doubt> = gaps;
+        let suspicion = brief.violation.clone();
+        if suspicion.is_none() {
+            self.keep(&brief, point, suspicions);
+        }
+        let is_settled = || match &suspicion {
+            Some(suspicion) => self.is_settled(suspicion),
+            None => gaps.iter().all(|gap| self.has_doubt(gap.kind)),
+        };
+        if is_settled() {
             return Ok(());
         }
         let _alone = self.plan.turn.write();
-        if self.is_settled(suspicion) {
-            return Ok(());
-        }
-        let mut began = Instant::now();
         // The other threads' suspicions have waited for this turn. After a finding, they cannot change the verdict.
-        if self.is_over() && self.has_new_finding() {
+        if is_settled() || self.is_over() && self.has_new_finding() {
             return Ok(());
         }
-        if !self.has_time() {
-            return self.leave_unconfirmed(restarter, (point, &losses), suspicion);
-        }
-        let Some(mut group) = self.confirm(restarter, point, &losses)? else {
-            let mut progress = self.progress.lock();
-            match screens {
-                true => *progress.refuted.entry(failure(suspicion)).or_default() += 1,
-                false => progress.explored.unconfirmed.push(suspicion.clone()),
+        let began = Instant::now();
+        // The judge's finding stands without a second trial, unless it is a stall.
+        let proof = (brief.folder.is_some() && suspicion.as_ref().is_some_and(|it| !it.is_timeout()))
+            .then(|| self.group(point, &losses, brief))
+            .flatten();
+        let confirmed = match (self.has_time(), &suspicion, &proof) {
+            (true, ..) => self.confirm(restarter, point, &losses)?,
+            (false, _, Some(_)) => None,
+            (false, Some(suspicion), None) => {
+                return self.leave_unconfirmed(restarter, (point, &losses), suspicion);
             }
-            return Ok(());
+            (false, None, None) => {
+                self.keep(&Tried::default(), point, gaps);
+                None
+            }
         };
-        let symptom = group.violation.symptom;
-        if let Some(why) = self.lacks_control(&group, restarter.config.concurrency) {
-            self.dismiss(&group, why, suspicion);
-            return Ok(());
+        match (confirmed, proof, suspicion) {
+            (Some((group, exited)), _, suspicion) => {
+                let suspicion = suspicion.unwrap_or_else(|| group.violation.clone());
+                return self.diagnose(restarter, group, exited, (&suspicion, screens), began);
+            }
+            (None, Some(proof), Some(suspicion)) => {
+                let cause = proof.cause.clone();
+                self.add(proof, cause, &suspicion, began);
+            }
+            (None, _, Some(suspicion)) if screens => {
+                *self
+                    .progress
+                    .lock()
+                    .refuted
+                    .entry(failure(&suspicion))
+                    .or_default() += 1;
+            }
+            (None, _, suspicion) => self.progress.lock().explored.unconfirmed.extend(suspicion),
         }
+        Ok(())
+    }
+
+    fn has_doubt(&self, kind: DoubtKind) -> bool {
+        self.progress
+            .lock()
+            .explored
+            .doubts
+            .iter()
+            .any(|it| it.kind == kind)
+    }
+
+    /// Finds the cause of a confirmed failure, in which this node has `exited`, and adds the finding.
+    fn diagnose(
+        &self,
+        restarter: &mut Restarter<'_>,
+        mut group: FailureGroup,
+        exited: Option<usize>,
+        (suspicion, screens): (&Violation, bool),
+        mut began: Instant,
+    ) -> Result<()> {
+        let symptom = group.violation.symptom;
+        let point = group.cause.point;
+        let losses = group.cause.state.clone();
         let found_after = group.after;
         nemesis::say!(
             "{:>6.1} s  looking for the cause of a failure: after a crash at call {point}, {}",
@@ -71,38 +125,45 @@ impl ClusterExplorer<'_> {
         self.progress.lock().overtime += std::mem::replace(&mut began, Instant::now()).elapsed();
         // The cause is likely among the calls of a node that exits. Starting it alone is quicker, if that shows it too.
         let (mut point, mut losses, mut screens) = (point, losses, screens && symptom == suspicion.symptom);
-        if let Some(node) = restarter.exited.filter(|_| !screens)
+        if let Some(node) = exited.filter(|_| !screens)
             && let Some(own) = self.last_point_of(node, point)
         {
             let own_losses = Vec::from_iter(losses.iter().copied().filter(|it| it.node == node));
-            screens = self.can_screen && self.test(restarter, (own, &own_losses), true)?.is_some();
-            if screens || self.test(restarter, (own, &own_losses), false)?.is_some() {
+            screens = self.can_screen
+                && self
+                    .test(restarter, (own, &own_losses), true)?
+                    .violation
+                    .is_some();
+            if screens
+                || self
+                    .test(restarter, (own, &own_losses), false)?
+                    .violation
+                    .is_some()
+            {
                 (point, losses) = (own, own_losses);
             }
         }
         // Nodes do the same things at nearly the same time, so the exit of another node says nothing about these calls.
-        let culprit = restarter.exited.filter(|_| !screens);
+        let culprit = exited.filter(|_| !screens);
         let fails = |restarter: &mut Restarter<'_>, point, losses: &[Loss]| {
-            let violation = self
-                .has_time()
-                .then(|| self.test(restarter, (point, losses), screens));
-            let is_same = violation
-                .transpose()?
-                .flatten()
-                .is_some_and(|it| it.symptom == symptom);
-            anyhow::Ok(is_same && culprit.is_none_or(|node| restarter.exited == Some(node)))
+            if !self.has_time() {
+                return anyhow::Ok(false);
+            }
+            let tried = self.test(restarter, (point, losses), screens)?;
+            let is_same = tried.violation.is_some_and(|it| it.symptom == symptom);
+            Ok(is_same && culprit.is_none_or(|node| tried.exited == Some(node)))
         };
         let smaller = minimised(&losses, |losses| fails(restarter, point, losses))?;
         if (point, &smaller) != (group.cause.point, &group.cause.state)
             && self.has_time()
-            && let Some(smaller) = self.confirm(restarter, point, &smaller)?
+            && let Some((smaller, _)) = self.confirm(restarter, point, &smaller)?
         {
             group = smaller;
         }
         // Losing a call may leave the same files as a kill just before it, which is the milder fault.
         if let Some(earlier) = self.before_losses(&group.cause)
             && fails(restarter, earlier, &[])?
-            && let Some(killed) = self.confirm(restarter, earlier, &[])?
+            && let Some((killed, _)) = self.confirm(restarter, earlier, &[])?
         {
             group = killed;
         }
@@ -123,7 +184,7 @@ impl ClusterExplorer<'_> {
             return Ok(());
         }
         // A timeout among many clusters is more often a busy machine than a bug.
-        if suspicion.is_timeout() && self.test(restarter, (point, losses), false)?.is_none() {
+        if suspicion.is_timeout() && self.test(restarter, (point, losses), false)?.violation.is_none() {
             return Ok(());
         }
         let explored = &mut self.progress.lock().explored;
@@ -173,25 +234,39 @@ impl ClusterExplorer<'_> {
         Instant::now() < overtime && !self.plan.interrupted.load(Relaxed)
     }
 
-    /// Checks a state in full. Returns its failure, whose cause is not reduced yet.
+    /// Gives a state a full trial. Returns its failure, and the node that has exited.
     fn confirm(
         &self,
         restarter: &mut Restarter<'_>,
         point: usize,
         losses: &[Loss],
-    ) -> Result<Option<FailureGroup>> {
-        let (state, timeline) = (self.state(point, losses), self.plan.timeline);
-        let violation = restarter.check(&state, Patience::Full)?;
-        Ok(violation
-            .filter(|it| !self.is_excused(it, losses))
-            .map(|violation| {
-                let cause = Cause::unreduced(timeline, &timeline.at(point), losses.to_vec());
-                let (log, after) = (restarter.log(LOG_LINES), self.plan.started.elapsed());
-                FailureGroup {
-                    scene: Some(state.scene),
-                    ..FailureGroup::new(cause, violation, state.data, log, after)
-                }
-            }))
+    ) -> Result<Option<(FailureGroup, Option<usize>)>> {
+        let mut tried = restarter.check(&self.trial_state(point, losses), Patience::Full)?;
+        self.excuse(&mut tried, losses);
+        if tried.violation.is_none() {
+            self.keep(&tried, point, self.own_doubts(&tried));
+        }
+        let exited = tried.exited;
+        Ok(self.group(point, losses, tried).map(|group| (group, exited)))
+    }
+
+    /// The failure of a trial, whose cause is not reduced yet.
+    fn group(&self, point: usize, losses: &[Loss], tried: Tried) -> Option<FailureGroup> {
+        let violation = tried.violation?;
+        let timeline = self.plan.timeline;
+        let state = self.trial_state(point, losses);
+        let cause = Cause::unreduced(timeline, &timeline.at(point), losses.to_vec());
+        Some(FailureGroup {
+            scene: Some(state.scene),
+            trial: tried.folder,
+            ..FailureGroup::new(
+                cause,
+                violation,
+                state.data,
+                tried.log,
+                self.plan.started.elapsed(),
+            )
+        })
     }
 
     /// Finds the window of the node's calls in which the losses of `group` do harm.
@@ -254,39 +329,33 @@ impl ClusterExplorer<'_> {
         })
     }
 
-    /// A cluster that refuses a write may have done so without the crash, as under a quota. The recording is the
-    /// control: it must have gone on to acknowledge the writes that were in progress, and as many as the check sends.
-    fn lacks_control(&self, group: &FailureGroup, clients: usize) -> Option<&'static str> {
-        let acknowledged = &self.plan.timeline.acknowledged;
-        let later = acknowledged.len() - acknowledged.partition_point(|it| *it <= group.cause.point);
-        (group.violation.is_timeout() && later < clients + PROBES.len())
-            .then_some("the recording had hardly any acknowledged writes after that call either")
-    }
-
     /// Makes the result unknown, and stops further tests of this failure.
-    fn dismiss(&self, group: &FailureGroup, why: &str, suspicion: &Violation) {
-        let (text, point, progress) = (
-            &group.violation.text,
-            group.cause.point,
-            &mut self.progress.lock(),
-        );
-        progress.explored.doubt = Some(format!(
-            "after a crash at call {point}, {text}. This is no finding, because {why}"
-        ));
+    fn dismiss(&self, group: &FailureGroup, why: &Doubt, suspicion: &Violation) {
+        let progress = &mut self.progress.lock();
+        progress.explored.doubts.push(why.kind.because(format!(
+            "after a crash at call {}, {}. This is no finding, because {}",
+            group.cause.point, group.violation.text, why.message
+        )));
         progress.refuted.insert(failure(suspicion), REFUTATIONS);
     }
 
     /// Why a confirmed failure may not be one that the store has promised to survive.
-    fn doubt(&self, group: &FailureGroup) -> Option<&'static str> {
+    fn doubt(&self, group: &FailureGroup) -> Option<Doubt> {
         let (cause, profile) = (&group.cause, self.plan.profile);
         let has_maps = self.plan.timeline.calls.iter().any(|(_, call)| call.is_mapped);
         let mut unpromised = profile.except.iter().chain(&profile.no_recovery);
         if has_maps && cause.state.is_empty() && unpromised.any(|it| it == "power-failure") {
-            Some("the state may lack changes to a memory map, which a kill does not lose")
+            Some(
+                DoubtKind::Unconfirmed
+                    .because("the state may lack changes to a memory map, which a kill does not lose"),
+            )
         } else if self.record.has_other_files && cause.state.is_empty() && cause.durable_at.is_none() {
-            Some("the state lacks the changes to files outside {data}; keep them there")
+            Some(
+                DoubtKind::Unconfirmed
+                    .because("the state lacks the changes to files outside {data}; keep them there"),
+            )
         } else if group.violation.is_timeout() && group.scene.as_ref()?.absent.is_some() {
-            Some("the node whose membership changes was left down")
+            Some(DoubtKind::SituationMissed.because("the node whose membership changes was left down"))
         } else {
             None
         }
@@ -297,10 +366,12 @@ impl ClusterExplorer<'_> {
         cause.sentence = format!("in the situation `{situation}`, {}", cause.sentence);
         let (violation, after) = (confirmed.violation, confirmed.after);
         let mut group = FailureGroup::new(cause, violation.clone(), confirmed.images, confirmed.log, after);
-        (group.scene, group.states) = (confirmed.scene, 1);
+        group.scene = confirmed.scene;
+        group.trial = confirmed.trial;
+        group.states = 1;
         group.note(&violation, &self.plan.profile.known_bugs);
         if let Some(why) = self.doubt(&group) {
-            return self.dismiss(&group, why, suspicion);
+            return self.dismiss(&group, &why, suspicion);
         }
         let progress = &mut *self.progress.lock();
         let explored = &mut progress.explored;

@@ -5,22 +5,23 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use ordeal_model::RunDir;
+use nemesis::disk::Image;
+use ordeal_model::{Doubt, DoubtKind, Grade, RunDir};
+use ordeal_runner::Judged;
 use parking_lot::Mutex;
 
-use super::oracle::{checks_data, is_linearizable};
+use super::Coverage;
 use super::order::{Losses, Order, Task};
 use super::record::ClusterRecord;
-use super::restart::{ClusterState, Patience, Restarter};
-use super::{Coverage, Scene};
+use super::restart::{Opening, Restarter};
+use super::state::{ClusterState, Patience};
+use super::trial::Tried;
 use crate::explore::{Explored, Plan, covers};
+use crate::findings::RunFinding;
 use crate::join;
 use crate::rounds::Round;
 use crate::timeline::Loss;
 use crate::workload::{Symptom, Violation};
-
-/// Each thread spends this many times as long on single nodes as on the whole cluster.
-const SCREENING_SHARE: u32 = 2;
 
 /// A recovered cluster gets as many writes as made each node create this many files in the recording. It gets none if
 /// that takes more than [`MOST_WRITES`].
@@ -39,8 +40,13 @@ pub(super) struct ClusterExplorer<'a> {
     /// Whether a node keeps running without its peers, so that its exit means something.
     pub(super) can_screen: bool,
     /// Whether a bare majority of the nodes serves.
-    can_delay: bool,
-    further_writes: usize,
+    pub(super) can_delay: bool,
+    opening: Opening,
+    pub(super) further_writes: usize,
+    /// Until when the tasks that a pass requires may go on, if that is after the deadline.
+    pub(super) required_until: Instant,
+    /// The judge's doubts about the recording. A trial has them too, if its history includes their cause.
+    inherited: Vec<Doubt>,
     pub(super) progress: Mutex<Progress>,
 }
 
@@ -75,6 +81,7 @@ impl<'a> ClusterExplorer<'a> {
             .filter(|(_, call)| call.verb == "create")
             .count();
         let writes = CREATIONS * timeline.acknowledged.len() * timeline.nodes() / creations.max(1);
+        let first_call = timeline.calls.first().map(|(_, call)| call.at);
         let mut progress = Progress::default();
         progress.explored.by_situation = record.situations().into_iter().map(coverage).collect();
         Self {
@@ -84,8 +91,80 @@ impl<'a> ClusterExplorer<'a> {
             next: Default::default(),
             can_screen: false,
             can_delay: false,
+            opening: Opening {
+                after: first_call.map_or(Duration::ZERO, |at| at - record.launched),
+                is_ready: false,
+            },
+            required_until: plan.deadline,
+            inherited: Vec::new(),
             further_writes: if writes <= MOST_WRITES { writes } else { 0 },
             progress: Mutex::new(progress),
+        }
+    }
+
+    /// Adds what the judge says about the recording, whose run is in `folder`.
+    pub(super) fn add_recording(&mut self, judged: Judged, folder: &Image) {
+        self.inherited = judged.assessment.doubts().to_vec();
+        self.add_findings(
+            &judged,
+            folder,
+            "while the cluster was recorded, before any crash state",
+        );
+        // The episodes report a step that has failed, and tell it from one that lacked time.
+        let has_ended_early =
+            self.record.unfinished.is_some() || self.record.episodes.iter().any(|it| it.failure.is_some());
+        let is_reported = |it: &Doubt| {
+            has_ended_early && matches!(it.kind, DoubtKind::SituationMissed | DoubtKind::FaultHadNoEffect)
+        };
+        let doubts = self.inherited.iter().filter(|it| !is_reported(it));
+        self.progress.get_mut().explored.doubts.extend(doubts.cloned());
+    }
+
+    /// Adds those of the judge's findings that have not been seen yet.
+    fn add_findings(&self, judged: &Judged, folder: &Image, occasion: &str) {
+        let found = &mut self.progress.lock().explored.of_runs;
+        for (place, finding) in judged.assessment.findings.iter().enumerate() {
+            if found
+                .iter()
+                .all(|it| it.finding.signature.symptom() != finding.signature.symptom())
+            {
+                let what = if place == 0 {
+                    judged.sentence.clone()
+                } else {
+                    finding.signature.to_string()
+                };
+                found.push(RunFinding {
+                    finding: finding.clone(),
+                    sentence: format!("{occasion}: {what}"),
+                    run: folder.clone(),
+                    after: self.plan.started.elapsed(),
+                });
+            }
+        }
+    }
+
+    /// The doubts that are about the trial itself.
+    pub(super) fn own_doubts(&self, tried: &Tried) -> Vec<Doubt> {
+        let doubts = tried.judged.assessment.doubts().iter();
+        doubts
+            .filter(|it| !self.inherited.contains(it))
+            .cloned()
+            .collect()
+    }
+
+    /// Keeps the known findings and the `doubts` of the trial at `point`, one of each kind.
+    pub(super) fn keep(&self, tried: &Tried, point: usize, doubts: Vec<Doubt>) {
+        let occasion = format!("after a crash at call {point}");
+        if let Some(folder) =
+            (tried.folder.as_ref()).filter(|_| tried.judged.assessment.grade() != Grade::Fail)
+        {
+            self.add_findings(&tried.judged, folder, &occasion);
+        }
+        let kept = &mut self.progress.lock().explored.doubts;
+        for doubt in doubts {
+            if kept.iter().all(|it| it.kind != doubt.kind) {
+                kept.push(doubt.kind.because(format!("{occasion}, {}", doubt.message)));
+            }
         }
     }
 
@@ -95,7 +174,8 @@ impl<'a> ClusterExplorer<'a> {
         let (explorer, others) = (&mut self, restarters);
         // A restarter belongs to the thread on which it has first started a node.
         crate::on_thread(move || {
-            if !explorer.calibrate(&mut control)? {
+            // Every later state would only show the recording's bug again.
+            if explorer.has_new_finding() || !explorer.calibrate(&mut control)? {
                 return Ok(());
             }
             let explorer = &*explorer;
@@ -115,35 +195,40 @@ impl<'a> ClusterExplorer<'a> {
     /// Starts the nodes on their states of a quiet moment, to see what a check can show. Returns whether they recover.
     fn calibrate(&mut self, restarter: &mut Restarter<'_>) -> Result<bool> {
         let config = restarter.config;
-        self.can_delay = checks_data(config)
-            && is_linearizable(config)
+        self.can_delay = config.is_linearizable()
             && config.promises_failover()
             && config.system.deployment.roles.is_empty();
-        let mut state = self.state(self.plan.timeline.point_of(self.record.quiet), &[]);
-        let violation = restarter.check(&state, Patience::Full)?;
-        self.can_delay &= restarter.served_early;
-        let explored = &mut self.progress.get_mut().explored;
-        if let Some(violation) = violation {
-            explored.doubt = Some(format!(
+        let quiet = self.plan.timeline.point_of(self.record.quiet);
+        if self.can_delay {
+            let tried = restarter.check(&self.trial_state(quiet, &[]), Patience::Brief)?;
+            self.can_delay = tried.served_early && tried.violation.is_none();
+        }
+        if !self.can_delay
+            && let Some(violation) = restarter
+                .check(&self.trial_state(quiet, &[]), Patience::Full)?
+                .violation
+        {
+            let doubt = DoubtKind::Unconfirmed.because(format!(
                 "even after a kill of all nodes at a quiet moment, {}. The store may keep files outside {{data}}; test it \
                  with `workloads run --nemesis kill-all`",
                 violation.text
             ));
+            self.progress.get_mut().explored.doubts.push(doubt);
             return Ok(false);
         }
-        state.scene.late.clear();
-        self.can_screen = restarter.screen(&state)?.is_none();
+        let state = self.disk_state(quiet, &[]);
+        self.opening.is_ready = restarter.is_ready_alone(&state)?;
+        self.can_screen = restarter.screen(&state, self.opening)?.is_none();
         let notes = [
             (
                 !self.can_screen,
                 "a node exits without its peers, so each state needed the whole cluster",
             ),
             (
-                !checks_data(config),
-                "not tested, because that needs `get` and `set` or a workload of your own: the data",
-            ),
-            (
-                config.system.replica.is_none() && config.system.state.is_none() && !self.record.has_dumps,
+                config.nodes > 1
+                    && config.system.replica.is_none()
+                    && config.system.state.is_none()
+                    && !self.record.has_dumps,
                 "not tested, because that needs [replica] or [state]: whether the replicas agree",
             ),
             (
@@ -151,8 +236,7 @@ impl<'a> ClusterExplorer<'a> {
                 "not tested: a node's first start; for that, use --scenario none",
             ),
         ];
-        explored
-            .notes
+        (self.progress.get_mut().explored.notes)
             .extend(notes.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
         Ok(true)
     }
@@ -160,13 +244,14 @@ impl<'a> ClusterExplorer<'a> {
     fn work(&self, restarter: &mut Restarter<'_>, number: u32) -> Result<()> {
         // The time for the whole cluster and for one node. The threads begin at different places in their cycle.
         let mut spent = [
-            self.plan.timeline.recording.load.startup * (number % (SCREENING_SHARE + 1)),
+            self.plan.timeline.recording.load.startup * (number % 2),
             Duration::ZERO,
         ];
         // Whole clusters need the processors that single nodes leave idle.
         let has_room = self.can_screen || number.is_multiple_of(2);
         while has_room && !self.is_over() {
-            let prefers_alone = spent[0] * SCREENING_SHARE > spent[1];
+            // Trials get half of the time, and all of it once nothing else that a pass requires is left.
+            let prefers_alone = spent[0] > spent[1] && !self.lacks_only_trials();
             let mut tasks = [prefers_alone, !prefers_alone]
                 .into_iter()
                 .filter_map(|is_alone| {
@@ -192,20 +277,23 @@ impl<'a> ClusterExplorer<'a> {
     }
 
     fn perform(&self, restarter: &mut Restarter<'_>, (place, losses): Task, is_alone: bool) -> Result<()> {
-        restarter.needs_peers = !self.can_screen;
-        let (site, screens) = (&self.order.sites[place], is_alone && self.can_screen);
-        for state in self.states(site.point, losses, is_alone) {
+        let site = &self.order.sites[place];
+        let screens = is_alone && self.can_screen;
+        let (point, states) = match losses {
+            Losses::LastInstant => self.last_instant(site.point),
+            _ => (site.point, self.states(site.point, losses, is_alone)),
+        };
+        for state in states {
             let shared = self.plan.turn.read();
             if self.is_over() {
-                break;
+                return Ok(());
             }
-            let violation = self.test(restarter, (site.point, &state), screens)?;
+            let tried = self.test(restarter, (point, &state), screens)?;
             drop(shared);
             let mut progress = self.progress.lock();
-            progress
-                .checked
-                .extend((state.is_empty() || !is_alone).then_some((place, is_alone)));
-            progress.done.extend((!is_alone).then_some((place, losses)));
+            if state.is_empty() || !is_alone {
+                progress.checked.push((place, is_alone));
+            }
             let explored = &mut progress.explored;
             let is_new = state.is_empty() && explored.points.insert(site.point);
             explored.checked += 1;
@@ -220,11 +308,38 @@ impl<'a> ClusterExplorer<'a> {
                 coverage.states_together += u64::from(!screens);
             }
             drop(progress);
-            if let Some(violation) = violation {
-                self.examine(restarter, (site.point, state), &violation, screens)?;
-            }
+            self.examine(restarter, (point, state), tried, screens)?;
+        }
+        if !is_alone {
+            self.progress.lock().done.push((place, losses));
         }
         Ok(())
+    }
+
+    /// The last point at which a power failure can undo the change of names that `call` has made, and the state that
+    /// loses it. The node may have synced other data by then, which relies on that change.
+    fn last_instant(&self, call: usize) -> (usize, Vec<Vec<Loss>>) {
+        let timeline = self.plan.timeline;
+        let node = timeline.calls[call - 1].0;
+        let loss_at = |point: usize| {
+            let disks = timeline.at(point);
+            let mut losses = disks.choices().into_iter().flatten();
+            losses.find(|it| {
+                it.node == node
+                    && it.deviation.inode().is_none()
+                    && timeline.first_lost_call(&disks, *it) == call
+            })
+        };
+        let is_own = |point: &usize| {
+            let (other, made) = &timeline.calls[point - 1];
+            *other == node && self.record.episode_at(made.at).absent != Some(node)
+        };
+        let end = timeline.point_of(self.record.end).min(timeline.calls.len() + 1);
+        let own = Vec::from_iter((call..end).filter(is_own));
+        let losable = &own[..own.partition_point(|point| loss_at(*point).is_some())];
+        let point = losable.last().copied().unwrap_or(call);
+        let loss = loss_at(point).filter(|it| !covers(&self.plan.profile.except, *it));
+        (point, loss.map(|it| vec![it]).into_iter().collect())
     }
 
     /// The losses of each state of a task. In a task of one node, the other nodes lose nothing.
@@ -257,13 +372,16 @@ impl<'a> ClusterExplorer<'a> {
         restarter: &mut Restarter<'_>,
         (point, losses): (usize, &[Loss]),
         screens: bool,
-    ) -> Result<Option<Violation>> {
-        let state = self.state(point, losses);
-        let violation = match screens {
-            true => self.screen(restarter, &state)?,
-            false => restarter.check(&state, Patience::Brief)?,
+    ) -> Result<Tried> {
+        let mut tried = match screens {
+            true => Tried {
+                violation: self.screen(restarter, &self.disk_state(point, losses))?,
+                ..Tried::default()
+            },
+            false => restarter.check(&self.trial_state(point, losses), Patience::Brief)?,
         };
-        Ok(violation.filter(|it| !self.is_excused(it, losses)))
+        self.excuse(&mut tried, losses);
+        Ok(tried)
     }
 
     /// Many points have the same files, such as those before and after a sync. A node that lives on them is started once.
@@ -272,54 +390,23 @@ impl<'a> ClusterExplorer<'a> {
         if self.progress.lock().harmless.contains(&files) {
             return Ok(None);
         }
-        let violation = restarter.screen(state)?;
+        let violation = restarter.screen(state, self.opening)?;
         (self.progress.lock().harmless).extend(violation.is_none().then_some(files));
         Ok(violation)
     }
 
-    /// Whether `no_recovery` of `[scope]` allows this.
-    pub(super) fn is_excused(&self, violation: &Violation, losses: &[Loss]) -> bool {
-        violation.symptom == Symptom::DoesNotOpen
+    /// Passes a trial that has not recovered, if `no_recovery` of `[scope]` allows that.
+    pub(super) fn excuse(&self, tried: &mut Tried, losses: &[Loss]) {
+        let has_not_opened = tried
+            .violation
+            .as_ref()
+            .is_some_and(|it| it.symptom == Symptom::DoesNotOpen);
+        if has_not_opened
             && losses
                 .iter()
                 .any(|it| covers(&self.plan.profile.no_recovery, *it))
-    }
-
-    /// The cluster just before the call that ends `point`.
-    pub(super) fn state(&self, point: usize, losses: &[Loss]) -> ClusterState<'a> {
-        let timeline = self.plan.timeline;
-        let (node, call) = &timeline.calls[point.saturating_sub(1)];
-        let episode = self.record.episode_at(call.at);
-        let end = timeline
-            .calls
-            .get(point)
-            .map_or(self.record.end, |(_, next)| next.at);
-        // The nodes that wrote last are likely to have all writes. They start late, so that they cannot hide a loss.
-        let room = (timeline.nodes() - 1) / 2 * usize::from(self.can_delay && episode.absent.is_none());
-        let mut late = Vec::new();
-        for (other, _) in timeline.calls[..point]
-            .iter()
-            .rev()
-            .filter(|(_, call)| call.bytes > 0)
         {
-            if late.len() == room {
-                break;
-            }
-            late.extend((other != node && !late.contains(other)).then_some(*other));
-        }
-        let state = timeline.state(&timeline.at(point), losses, point);
-        ClusterState {
-            data: state.data,
-            dirs: state.dirs,
-            startup: state.startup,
-            scene: Scene {
-                situation: episode.situation.clone(),
-                node: *node,
-                late,
-                absent: episode.absent,
-                further_writes: self.further_writes,
-                history: self.record.history_before(end).to_vec(),
-            },
+            *tried = Tried::default();
         }
     }
 
@@ -330,7 +417,18 @@ impl<'a> ClusterExplorer<'a> {
 
     pub(super) fn has_new_finding(&self) -> bool {
         let progress = self.progress.lock();
-        progress.explored.findings.iter().any(|it| it.known.is_empty())
+        let Explored {
+            findings, of_runs, ..
+        } = &progress.explored;
+        findings.iter().any(|it| it.known.is_empty()) || of_runs.iter().any(|it| it.finding.known.is_none())
+    }
+
+    /// Whether a pass still requires trials, and no screens.
+    fn lacks_only_trials(&self) -> bool {
+        let progress = self.progress.lock();
+        let mut representatives = self.plan.points.representatives.iter();
+        representatives.all(|it| progress.explored.points.contains(it))
+            && self.next[0].load(Relaxed) < self.order.required.len()
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -339,7 +437,10 @@ impl<'a> ClusterExplorer<'a> {
             progress.explored.checked >= enough
                 && self.unchecked(&progress.explored, &progress.done).is_empty()
         };
-        Instant::now() > self.deadline(&progress)
+        let may_go_on = !has_finding
+            && Instant::now() < self.required_until
+            && !self.unchecked(&progress.explored, &progress.done).is_empty();
+        Instant::now() > self.deadline(&progress) && !may_go_on
             || self.plan.interrupted.load(Relaxed)
             || self.plan.enough.is_some_and(has_enough)
             || (self.plan.stops_at_finding || self.plan.enough.is_some()) && has_finding

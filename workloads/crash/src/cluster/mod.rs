@@ -1,20 +1,23 @@
 //! The crash points of a cluster in its rare situations, such as an election or a snapshot transfer.
 //!
 //! `setup.rs` chooses the scripts that bring them about, and `record.rs` records all nodes' calls under those.
-//! `order.rs` ranks the points. `explore.rs` screens most states by starting one node alone, and checks some on the whole
-//! cluster (`restart.rs`, `oracle.rs`). Only the whole cluster gives a finding, which `diagnose.rs` confirms and words.
+//! `order.rs` ranks the points. `explore.rs` screens most states by starting one node alone (`restart.rs`), and gives some
+//! a trial (`trial.rs`). A screen only nominates a state. The judge decides the recording and each trial, and
+//! `diagnose.rs` finds the cause of its findings.
 //!
 //! Every node starts on its state of the same instant, which is what a failure of all nodes leaves.
 
 mod diagnose;
 mod explore;
-mod oracle;
 mod order;
 mod record;
 mod restart;
+mod scenes;
 mod sequences;
 mod setup;
+mod state;
 mod transfer;
+mod trial;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,26 +25,29 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use ordeal_model::{Grade, RunDir, write_whole};
+use checker::history::History;
+use ordeal_model::{Grade, RunDir, calls_of, write_whole};
 use parking_lot::RwLock;
 
 use super::explore::{Explored, Plan};
-use super::saved::{HISTORY, Saved, unreadable};
+use super::saved::{CALLS, HISTORY, Saved, unreadable};
 use super::scene::{Coverage, Scene, name};
 use super::stacks::Tracer;
 use super::subject::Place;
 use super::system::SystemSubject;
 use super::timeline::Timeline;
-use super::workload::Violation;
-use super::{Crash, LEAST_RERUN, findings, on_thread, page, watch_signals};
+use super::{Crash, LEAST_RERUN, Replayed, findings, on_thread, page, watch_signals};
 use explore::ClusterExplorer;
-pub(super) use oracle::checks_data;
 use order::Order;
 use record::{Episode, Recorder};
-use restart::{ClusterState, Patience, Restarter};
+use restart::Restarter;
 pub use setup::NO_SCENARIO;
 pub(super) use setup::Setup;
+use state::{ClusterState, Patience};
+use trial::Trials;
 
+/// Without `--budget`, the trials that a pass requires may take this long.
+const LONGEST: Duration = Duration::from_secs(600);
 /// How often a replay must recover. Whether a cluster fails may depend on which node wins its election.
 const REPLAYS: usize = 10;
 
@@ -58,13 +64,21 @@ impl Crash {
             setup,
             handle,
         };
-        let record = on_thread(|| recorder.record(dir, args.budget))?;
+        let record = on_thread(|| recorder.record(dir, args.budget()))?;
+        let trials = Trials::new(recorder, dir, record.writes.len());
+        let recorded = match record.has_dumps {
+            true => None,
+            false => Some(recorder.judge(dir, || trials.control())?),
+        };
         let mut timeline = Timeline::new(&record.recording);
         let calls = timeline.calls.len();
         write_whole(&dir.join("calls.txt"), page::calls(&timeline).as_bytes())?;
         let order = Order::new(&timeline, &record, args.seed, args.after.as_deref());
         ensure!(
-            !order.points.order.is_empty(),
+            !order.points.order.is_empty()
+                || recorded
+                    .iter()
+                    .any(|(it, _)| it.assessment.grade() == Grade::Fail),
             "the store wrote nothing to {{data}} under load; make it keep its files there"
         );
         nemesis::say!(
@@ -81,7 +95,7 @@ impl Crash {
             profile: &self.profile,
             seed: args.seed,
             started,
-            deadline: started + args.budget,
+            deadline: started + args.budget(),
             interrupted: &*watch_signals()?,
             limit: args.within.and_then(|time| started.checked_add(time)),
             enough: args.enough,
@@ -90,9 +104,16 @@ impl Crash {
             jobs: args.jobs.map_or(3 * processors, usize::from),
             turn: &RwLock::new(()),
         };
-        let restarters = (0..plan.jobs).map(|_| Restarter::new(subject, setup, (dir, handle)));
+        let restarters = (0..plan.jobs).map(|_| Restarter::new(subject, setup, (dir, handle), &trials));
         let restarters = restarters.collect::<Result<_>>()?;
-        let mut explored = ClusterExplorer::new(plan, &record, &order).run(restarters, dir)?;
+        let mut explorer = ClusterExplorer::new(plan, &record, &order);
+        if args.budget.is_none() {
+            explorer.required_until = started + LONGEST;
+        }
+        if let Some((judged, folder)) = recorded {
+            explorer.add_recording(judged, &folder);
+        }
+        let mut explored = explorer.run(restarters, dir)?;
         if let Err(error) = self.add_stacks(plan, &mut explored, (recorder, &record.episodes), dir) {
             explored
                 .notes
@@ -120,7 +141,7 @@ impl Crash {
         };
         let episodes = &episodes[..episodes.partition_point(|it| it.began <= plan.timeline.call(last).at)];
         let (tracer, folder) = (Arc::new(Tracer::new()?), dir.join("2"));
-        let limit = (self.args.budget / 2).max(LEAST_RERUN).min(left);
+        let limit = (self.args.budget() / 2).max(LEAST_RERUN).min(left);
         std::fs::create_dir_all(&folder)?;
         let second = on_thread(|| recorder.repeat(&RunDir::existing(&folder), episodes, &tracer, limit));
         // What cannot be removed does no harm.
@@ -138,26 +159,52 @@ impl Crash {
     }
 }
 
-/// Starts the cluster on the state in a finding's folder. Returns how it fails, and the ends of the nodes' logs.
+/// Tries the state in a finding's folder. It ends at the first trial that is invalid.
 pub(super) fn replay(
     subject: &SystemSubject,
     setup: &Setup,
     (saved, folder): (&Saved, &Path),
-    place: Place<'_>,
-) -> Result<(Option<Violation>, String)> {
-    let ([data, dirs], path) = (saved.images(folder), folder.join(HISTORY));
-    let scene = Scene {
-        history: std::fs::read(&path).with_context(|| unreadable(&path))?,
-        ..saved.scene.clone().unwrap_or_default()
+    (dir, handle): Place<'_>,
+) -> Result<Replayed> {
+    let read = |name| {
+        let path = folder.join(name);
+        std::fs::read(&path).with_context(|| unreadable(&path))
     };
+    let lines = read(HISTORY)?;
+    let history = History::read(&lines[..], None, &Default::default())?;
+    let calls = match saved.has_calls() {
+        true => serde_json::from_slice(&read(CALLS)?).with_context(|| unreadable(&folder.join(CALLS)))?,
+        false => calls_of(&history),
+    };
+    let [data, dirs] = saved.images(folder);
     let state = ClusterState {
         data: data?,
         dirs: &dirs?,
-        scene,
+        scene: Scene {
+            history: lines,
+            calls,
+            ..saved.scene.clone().unwrap_or_default()
+        },
         startup: saved.startup.0,
     };
-    let mut restarter = Restarter::new(subject, setup, place)?;
-    let mut checks = (0..REPLAYS).map(|_| restarter.check(&state, Patience::Full));
-    let violation = checks.find_map(Result::transpose).transpose()?;
-    Ok((violation, restarter.log(20)))
+    let recorder = Recorder {
+        subject,
+        setup,
+        handle,
+    };
+    let trials = Trials::new(recorder, dir, history.len());
+    let mut restarter = Restarter::new(subject, setup, (dir, handle), &trials)?;
+    let mut replayed = Replayed::default();
+    for _ in 0..REPLAYS {
+        let tried = restarter.check(&state, Patience::Full)?;
+        if tried.violation.is_some() {
+            replayed.violation = tried.violation;
+            replayed.logs = tried.log;
+            break;
+        }
+        replayed.doubt = replayed
+            .doubt
+            .or(tried.judged.assessment.doubts().first().cloned());
+    }
+    Ok(replayed)
 }

@@ -1,9 +1,11 @@
 //! Chooses the crash points of a cluster, and the order in which they are checked: the rarest first.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::Path;
 
 use anyhow::Result;
+use nemesis::disk::TracedCall;
 use ordeal_model::write_whole;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
@@ -18,6 +20,8 @@ use crate::timeline::Timeline;
 const KINDS: &str = "kinds.json";
 /// A call's kind depends on this many of its node's earlier calls. Repetitions do not count.
 const WINDOW: usize = 12;
+/// A call is rare if each node has made it at most this often, on average.
+const RARE: usize = 3;
 /// A node lags if another has made this many calls since its own last one.
 const LAGGING: usize = 40;
 
@@ -32,6 +36,8 @@ pub(super) enum Losses {
     Single,
     /// The one in which every node loses all that it may.
     Everything,
+    /// The one that loses this call's change of names, at the last instant at which a power failure can.
+    LastInstant,
 }
 
 /// A place in [`Order::sites`], and the states to check there.
@@ -47,8 +53,12 @@ pub(super) struct Site {
     context: String,
     /// Its shape, and the rename or deletion before it.
     step: String,
-    /// If it creates or renames a file: its shape, and that of the call before it.
+    /// If it changes a name: what tells it from the other changes of names.
     naming: Option<String>,
+    /// Whether its situation is about its node.
+    is_subject: bool,
+    /// Whether it is the likeliest point to lose an acknowledged write of some kind.
+    is_exposed: bool,
     /// How often that rarest call was made.
     rarity: usize,
     changes_names: bool,
@@ -139,28 +149,43 @@ impl Order {
         // A pass requires a power failure of the whole cluster in each situation, right after its last acknowledgement.
         let mut latest = Vec::from_iter(sites.iter().enumerate());
         latest.sort_by_key(|(_, it)| (it.is_acknowledged, it.point));
-        let required = BTreeMap::from_iter(latest.into_iter().map(|(place, it)| (&it.situation, place)));
-        let mut required = Vec::from_iter(required.into_values().map(|place| (place, Losses::Everything)));
-        // It also requires a kill after each new file, which stays behind, and a power failure after each rename.
-        for (_, (place, losses)) in &together {
-            let site = &sites[*place];
-            let is_fitting = site.changes_names == (*losses == Losses::Everything);
-            let is_new = |naming: &String| counts.add(naming.clone()) == 0;
-            required.extend(
-                site.naming
-                    .as_ref()
-                    .filter(|_| is_fitting)
-                    .is_some_and(is_new)
-                    .then_some((*place, *losses)),
-            );
+        let ends = BTreeMap::from_iter(latest.into_iter().map(|(place, it)| (&it.situation, place)));
+        let mut outages = Vec::from_iter(ends.into_values());
+        // It also requires one after each kind of write.
+        for (place, site) in sites.iter().enumerate() {
+            if site.is_exposed && !outages.contains(&place) {
+                outages.push(place);
+            }
         }
+        // Each change of a name gets a kill just after it, and a power failure that undoes it as late as possible.
+        let mut namings = Vec::from_iter(sites.iter().enumerate().filter(|(_, it)| it.naming.is_some()));
+        namings.sort_by_key(|(_, it)| (!it.is_subject, !it.shape.starts_with("rename"), it.rarity));
+        namings.retain(|(_, it)| it.naming.clone().is_some_and(|naming| counts.add(naming) == 0));
+        let (moves, creations): (Vec<_>, Vec<_>) = namings.into_iter().partition(|(_, it)| it.changes_names);
+        let tasks = |sites: &[(usize, &Site)], losses| Vec::from_iter(sites.iter().map(|it| (it.0, losses)));
+        let (deletions, renames): (Vec<_>, Vec<_>) = moves
+            .into_iter()
+            .partition(|(_, it)| it.shape.starts_with("unlink"));
+        let required = [
+            tasks(&renames, Losses::LastInstant),
+            outages.into_iter().map(|it| (it, Losses::Everything)).collect(),
+            tasks(&renames, Losses::Nothing),
+            tasks(&creations, Losses::Nothing),
+            tasks(&deletions, Losses::LastInstant),
+        ]
+        .concat();
+        let next = [
+            tasks(&deletions, Losses::Nothing),
+            tasks(&creations, Losses::LastInstant),
+        ]
+        .concat();
         let others = together
             .into_iter()
             .map(|(_, task)| task)
-            .filter(|it| !required.contains(it));
+            .filter(|it| !required.contains(it) && !next.contains(it));
         Self {
             alone: alone.into_iter().map(|(_, task)| task).collect(),
-            together: required.iter().copied().chain(others).collect(),
+            together: required.iter().chain(&next).copied().chain(others).collect(),
             sites,
             points,
             required: required.clone(),
@@ -230,32 +255,66 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
             let lags = |other: &Vec<(usize, String)>| {
                 other.partition_point(|it| it.0 < since) == other.partition_point(|it| it.0 <= *point)
             };
-            sites.extend((episode.absent != Some(node)).then(|| {
-                Site {
-                    point: *point,
-                    situation: episode.situation.clone(),
-                    shape: shape.clone(),
-                    context: format!("{shape} before {next}, {distance} after {}", window[distance]),
-                    step: format!(
-                        "{shape} after {}",
-                        change.map_or("no change of names", |it| it.as_str())
-                    ),
-                    naming: match shape.split(' ').next() {
-                        Some("create") => Some(format!("{shape}, left behind")),
-                        Some("rename") => window
-                            .get(1)
-                            .map(|previous| format!("{shape}, right after {previous}")),
-                        _ => None,
-                    },
-                    rarity,
-                    changes_names: changes_names(shape),
-                    is_acknowledged: timeline.is_acknowledged(*point),
-                    is_degraded: streams.iter().any(lags),
-                }
+            let naming = match timeline.call(*point).verb {
+                "create" | "mkdir" | "unlink" => Some(shape.clone()),
+                "rename" | "exchange" => window
+                    .get(1)
+                    .map(|previous| format!("{shape}, right after {previous}")),
+                _ => None,
+            };
+            // The same name may be changed by other code in another situation.
+            let is_subject = episode.is_about(node);
+            let is_rare = is_subject && counts.0[shape] <= RARE * timeline.nodes();
+            let place = if is_rare {
+                &episode.situation
+            } else {
+                "any situation"
+            };
+            sites.extend((episode.absent != Some(node)).then(|| Site {
+                point: *point,
+                situation: episode.situation.clone(),
+                shape: shape.clone(),
+                context: format!("{shape} before {next}, {distance} after {}", window[distance]),
+                step: format!(
+                    "{shape} after {}",
+                    change.map_or("no change of names", |it| it.as_str())
+                ),
+                naming: naming.map(|it| format!("{it}, in {place}")),
+                is_subject,
+                is_exposed: false,
+                rarity,
+                changes_names: changes_names(shape),
+                is_acknowledged: timeline.is_acknowledged(*point),
+                is_degraded: streams.iter().any(lags),
             }));
         }
     }
+    mark_exposures(&mut sites, timeline, record);
     sites
+}
+
+/// For each kind of write, marks the acknowledgement during whose request the fewest nodes have synced. Other requests
+/// soon sync what a write has left unsynced, so only a power failure at such a point shows it.
+fn mark_exposures(sites: &mut [Site], timeline: &Timeline<'_>, record: &ClusterRecord) {
+    let places = HashMap::<_, _>::from_iter(sites.iter().enumerate().map(|(place, it)| (it.point, place)));
+    let mut best = BTreeMap::new();
+    for write in &record.writes {
+        let (from, to) = (
+            timeline.point_of(write.during.start),
+            timeline.point_of(write.during.end),
+        );
+        let Some(place) = places.get(&to) else { continue };
+        let nodes = |has: fn(&TracedCall) -> bool| {
+            let calls = timeline.calls[from..to].iter().filter(|(_, call)| has(call));
+            BTreeSet::from_iter(calls.map(|(node, _)| node)).len()
+        };
+        let exposure = (Reverse(nodes(|it| it.is_sync)), nodes(|it| it.bytes > 0));
+        let most = best.entry(&write.kind).or_insert((exposure, *place));
+        *most = (*most).max((exposure, *place));
+    }
+    for ((f, had_value), (_, place)) in best {
+        sites[place].is_exposed |= *had_value || f != "delete";
+    }
 }
 
 #[cfg(test)]
@@ -271,6 +330,8 @@ mod tests {
             context: context.to_owned(),
             step: format!("step of {context}"),
             naming: None,
+            is_subject: true,
+            is_exposed: false,
             rarity,
             changes_names: false,
             is_degraded: point == 7,

@@ -1,19 +1,21 @@
 //! Records the calls of all nodes while the scripts of the situations run.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use checker::history::{History, Nanos, Outcome, Value};
-use nemesis::backend::lab::{LabHandle, NodeSpec};
+use nemesis::backend::lab::{LabHandle, MAX_NODES, NodeSpec};
 use nemesis::disk::{Image, Trace};
 use nemesis::fault::MembershipChange;
-use nemesis::fault::script::Script;
+use nemesis::fault::script::{Condition, Script, Step, Verb};
 use nemesis::{Record, Span};
 use ordeal_cluster::{LabProvisioner, other_files};
-use ordeal_judge::{Entry, Note, is_mutation};
-use ordeal_model::{AnyWorkload, RunDir};
-use ordeal_runner::{Player, with_player};
+use ordeal_judge::{Entry, Note, lasting_errors, mutates};
+use ordeal_model::{AnyWorkload, Contrast, LoadJournal, RunDir};
+use ordeal_runner::{Judged, Player, judge_silently, with_player};
 
 use super::name;
 use super::sequences::expectations;
@@ -27,6 +29,10 @@ use crate::system::SystemSubject;
 
 /// The history's name while it is written. A folder that kept this name would be taken for that of a run.
 const RUNNING_HISTORY: &str = "history.jsonl";
+/// The folder of a node's data.
+pub(super) const DATA: &str = "data";
+/// The folder of the run without faults.
+const CONTROL: &str = "control";
 /// A larger budget does not lengthen the recording.
 const LONGEST_BUDGET: Duration = Duration::from_secs(600);
 /// How long the nodes are left alone before the quiet moment.
@@ -39,8 +45,10 @@ const LAG_STEP: usize = 1;
 /// One run of a script.
 pub(super) struct Episode {
     pub(super) situation: String,
-    script: Script,
+    pub(super) script: Script,
     pub(super) began: Instant,
+    /// The nodes that its first step has hit, if it has hit any. The situation is about them.
+    pub(super) subjects: Vec<usize>,
     /// The node whose membership it has changed.
     pub(super) absent: Option<usize>,
     has_transfer: bool,
@@ -48,7 +56,24 @@ pub(super) struct Episode {
     pub(super) failure: Option<String>,
 }
 
+impl Episode {
+    pub(super) fn is_about(&self, node: usize) -> bool {
+        self.subjects.is_empty() || self.subjects.contains(&node)
+    }
+}
+
+/// An acknowledged write of the recording.
+pub(super) struct Acknowledged {
+    /// Its operation, and whether it changes a key that has a value.
+    pub(super) kind: (String, bool),
+    pub(super) during: Range<Instant>,
+}
+
 pub(super) struct ClusterRecord {
+    pub(super) writes: Vec<Acknowledged>,
+    pub(super) journal: LoadJournal,
+    /// When the nodes were first started.
+    pub(super) launched: Instant,
     pub(super) recording: Recording,
     pub(super) episodes: Vec<Episode>,
     /// The first situation for which there was too little time.
@@ -139,13 +164,20 @@ impl Recorder<'_> {
             session.load.notes.extend_from_slice(&self.setup.skipped);
             let (end, traces) = (Instant::now(), take_traces(session.player)?);
             let (config, mut history) = (&self.setup.config, std::fs::read(dir.join(RUNNING_HISTORY))?);
+            let has_other_files = digests(&dirs) != digests(&load_dirs()?);
+            let writes = acknowledged_writes(&session.history()?, session.player);
+            if config.workload != AnyWorkload::Sequences {
+                session.player.finish(true, config.is_linearizable())?;
+            }
             let mut doubt = None;
             if config.workload == AnyWorkload::Sequences && session.load.failure.is_none() {
                 (history, doubt) = expectations(session.player, config, &history)?;
             }
-            let digests = |dirs: &[Image]| Vec::from_iter(dirs.iter().map(Image::digest));
             Ok(ClusterRecord {
-                has_other_files: digests(&dirs) != digests(&load_dirs()?),
+                writes,
+                journal: session.player.journal.clone(),
+                launched: session.player.launched,
+                has_other_files,
                 lines: lines(&history, session.player),
                 recording: Recording::new(traces, dirs, session.load)?,
                 episodes: session.episodes,
@@ -160,6 +192,45 @@ impl Recorder<'_> {
         // There is no history if the cluster did not start.
         let _ = std::fs::rename(dir.join(RUNNING_HISTORY), dir.join(HISTORY));
         record
+    }
+
+    /// Has the judge decide the recording in `dir` as it does any run. Also returns the folder of that run.
+    pub(super) fn judge(self, dir: &RunDir, control: impl Fn() -> Contrast) -> Result<(Judged, Image)> {
+        let folder = tempfile::tempdir_in(dir.path())?;
+        std::fs::copy(dir.join(HISTORY), folder.path().join(RUNNING_HISTORY))?;
+        for node in (0..self.setup.config.nodes).map(name) {
+            Image::load(&dir.join(node.as_str()), &[DATA])?.save(&folder.path().join(node.as_str()))?;
+        }
+        let judged = judge_silently(folder.path(), &self.setup.config, control)?;
+        Ok((judged, Image::load(folder.path(), &[])?))
+    }
+
+    /// The control of a stall: a new cluster gets this many writes, and an audit, but no fault.
+    pub(super) fn without_faults(self, dir: &RunDir, writes: usize) -> Contrast {
+        let mut step = Step::from(Verb::Await(Condition::Write));
+        step.options.count = Some(writes as u64);
+        step.options.optional = true;
+        let script = Script {
+            name: CONTROL.to_owned(),
+            repeat: 1,
+            steps: vec![step],
+        };
+        let folder = dir.join(CONTROL);
+        let errors = crate::on_thread(|| {
+            std::fs::create_dir_all(&folder)?;
+            self.with_cluster(&RunDir::existing(&folder), None, |player| {
+                player.play(&script, Instant::now() + LONGEST_BUDGET)?;
+                player.finish(true, true)
+            })?;
+            let history = History::open(folder.join(RUNNING_HISTORY), &Default::default())?;
+            lasting_errors(&history).context("it ended before its audit")
+        });
+        match errors {
+            Ok(failures) => Contrast::Finished { folder, failures },
+            Err(error) => Contrast::Inconclusive {
+                reason: format!("{error:#}"),
+            },
+        }
     }
 
     /// Records `episodes` again, for at most `limit`, while `tracer` takes the stacks.
@@ -227,7 +298,10 @@ impl<'a, 'b> Session<'a, 'b> {
     /// Runs a script, unless a node has crashed or the time is up, and notes what the history shows of it.
     fn play(&mut self, script: &Script) -> Result<()> {
         let began = Instant::now();
-        if self.load.failure.is_some() || began >= self.deadline && !self.episodes.is_empty() {
+        if self.load.failure.is_some() {
+            return Ok(());
+        }
+        if began >= self.deadline && !self.episodes.is_empty() {
             self.unfinished.get_or_insert_with(|| script.name.clone());
             return Ok(());
         }
@@ -236,6 +310,7 @@ impl<'a, 'b> Session<'a, 'b> {
             situation: script.name.clone(),
             script: script.clone(),
             began,
+            subjects: Vec::new(),
             absent: None,
             has_transfer: false,
             failure: None,
@@ -245,12 +320,8 @@ impl<'a, 'b> Session<'a, 'b> {
         for event in &events[events.partition_point(|it| self.player.instant(it.time) < began)..] {
             self.note(&mut episode, Entry::of(event));
         }
-        let writes = history
-            .operations()
-            .filter(|it| it.outcome() == Outcome::Ok && is_mutation(it.f(), &it.input()));
-        self.load.acknowledged = writes
-            .filter_map(|it| Some(self.player.instant(it.completed_at()?)))
-            .collect();
+        let writes = acknowledged_writes(&history, self.player);
+        self.load.acknowledged = writes.iter().map(|it| it.during.end).collect();
         self.load.acknowledged.sort_unstable();
         self.load.results = vec![Value::Nil; self.load.acknowledged.len()];
         self.episodes.push(episode);
@@ -269,6 +340,17 @@ impl<'a, 'b> Session<'a, 'b> {
                 ..
             }) => {
                 episode.failure = Some(format!("{step}: {why}"));
+            }
+            Entry::Note(Note::Step { step, nodes, .. }) => {
+                let first = episode
+                    .script
+                    .steps
+                    .first()
+                    .filter(|it| it.verb.target().is_some());
+                if first.is_some_and(|it| it.to_string() == step) && episode.subjects.is_empty() {
+                    let place_of = |node: &String| (0..MAX_NODES).find(|place| name(*place).as_str() == node);
+                    episode.subjects = nodes.iter().filter_map(place_of).collect();
+                }
             }
             Entry::Record(Record::Applied(applied)) => {
                 let mut changes = applied.effect.members.iter();
@@ -326,6 +408,30 @@ impl<'a, 'b> Session<'a, 'b> {
         ));
         Ok(())
     }
+}
+
+fn digests(dirs: &[Image]) -> Vec<u64> {
+    dirs.iter().map(Image::digest).collect()
+}
+
+fn acknowledged_writes(history: &History, player: &Player<'_>) -> Vec<Acknowledged> {
+    let mut present = BTreeSet::new();
+    let mut writes = Vec::new();
+    for operation in history.operations() {
+        let is_acknowledged = operation.outcome() == Outcome::Ok && mutates(operation);
+        let Some(end) = operation.completed_at().filter(|_| is_acknowledged) else {
+            continue;
+        };
+        let had_value = match operation.f() {
+            "delete" => present.remove(&operation.key()),
+            _ => !present.insert(operation.key()),
+        };
+        writes.push(Acknowledged {
+            kind: (operation.f().to_owned(), had_value),
+            during: player.instant(operation.invoked_at())..player.instant(end),
+        });
+    }
+    writes
 }
 
 fn take_traces(player: &Player<'_>) -> Result<Vec<Trace>> {

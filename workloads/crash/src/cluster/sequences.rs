@@ -20,6 +20,8 @@ const MOST: usize = 600;
 const MARKERS: usize = 12;
 /// How long the replicas then get to agree, in all.
 const CATCH_UP: Duration = Duration::from_secs(10);
+/// This many of the latest sequences are dumped on each state, and as many of the older ones.
+const SAMPLE: usize = 5;
 const POLL: Duration = Duration::from_millis(50);
 
 /// The requests of one sequence.
@@ -156,26 +158,47 @@ fn until<T>(
     }
 }
 
-/// How the dump that `node` has returned for `read` differs from the `expected` one.
-pub(super) fn difference(
-    read: &Invocation,
-    (found, expected): (&Value, &Value),
-    node: &str,
-) -> Option<Violation> {
-    let change = change(expected, found)?;
-    let requests = read
-        .value
-        .as_list()
-        .unwrap_or_default()
-        .iter()
-        .filter_map(Value::as_str);
-    let requests = Vec::from_iter(requests.map(|it| abridged(&render(it, &read.key))));
-    let text = format!(
-        "{} is {} at node {node}, although these acknowledged requests made it {}: {}",
-        change.path,
-        change.to,
-        change.from,
-        requests.join("; ")
-    );
-    Some(Violation::new(Symptom::WrongData, text))
+/// What the keys of one sequence must hold.
+pub(super) struct ExpectedDump {
+    pub(super) prefix: String,
+    requests: Value,
+    dump: Value,
+}
+
+/// The dumps of the last sequences in `history`, which [`expectations`] has made, and of as many earlier ones.
+pub(super) fn expected_dumps(history: &[u8]) -> Result<Vec<ExpectedDump>> {
+    let history = History::read(history, None, &Default::default())?;
+    let dumps = history.operations().filter(|it| it.outcome() == Outcome::Ok);
+    let mut older = Vec::from_iter(dumps.filter_map(|it| {
+        Some(ExpectedDump {
+            prefix: it.key()?.as_str()?.to_owned(),
+            requests: it.input(),
+            dump: it.output(),
+        })
+    }));
+    let latest = older.split_off(older.len().saturating_sub(SAMPLE));
+    let step = older.len().div_ceil(SAMPLE).max(1);
+    Ok(older.into_iter().step_by(step).chain(latest).collect())
+}
+
+impl ExpectedDump {
+    /// How the dump that `node` has returned differs from this one.
+    pub(super) fn difference(&self, found: &Value, node: &str) -> Option<Violation> {
+        let change = change(&self.dump, found)?;
+        let requests = self
+            .requests
+            .as_list()
+            .unwrap_or_default()
+            .iter()
+            .filter_map(Value::as_str);
+        let requests = Vec::from_iter(requests.map(|it| abridged(&render(it, &self.prefix))));
+        let text = format!(
+            "{} is {} at node {node}, although these acknowledged requests made it {}: {}",
+            change.path,
+            change.to,
+            change.from,
+            requests.join("; ")
+        );
+        Some(Violation::new(Symptom::WrongData, text))
+    }
 }

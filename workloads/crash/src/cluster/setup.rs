@@ -6,8 +6,9 @@ use anyhow::{Result, anyhow, bail, ensure};
 use nemesis::backend::lab::MAX_NODES;
 use nemesis::fault::script::{Script, Step};
 use nemesis::{FaultKind, FaultSpec, Target};
+use ordeal_judge::consistency::Consistency;
 use ordeal_model::scenario::{PREFIX, situations};
-use ordeal_model::{AnyWorkload, DriverKind, Durability, System, WRITE_ONCE, Weighed};
+use ordeal_model::{AnyWorkload, DriverKind, Durability, System, WRITE_ONCE, Weighed, Workload, is_write};
 use ordeal_runner::{ClusterName, Flag, RunSpec, Settings, promises_recovery, workload};
 
 use crate::args::CrashArgs;
@@ -22,6 +23,9 @@ pub(super) const CATCH_UP: &str = "catch-up";
 pub(super) const SNAPSHOT: &str = "snapshot";
 pub(super) const LONG_ABSENCE: &str = "long-absence";
 
+/// The operations on each key.
+const KEY_LIFE: u32 = 8;
+
 pub(crate) struct Setup {
     /// The cluster and its load.
     pub(crate) config: Settings,
@@ -34,9 +38,9 @@ pub(crate) struct Setup {
 }
 
 /// Why the situations of `system` cannot be explored, if they cannot.
-fn obstacle(system: &System) -> Option<&'static str> {
+fn obstacle(system: &System, nodes: usize) -> Option<&'static str> {
     let outage = FaultKind::Kill { target: Target::All }.into();
-    if !system.is_clustered() {
+    if nodes > 1 && !system.is_clustered() {
         Some("the system file describes no cluster")
     } else if system.driver == DriverKind::StdinJson || !system.uses_disk() {
         Some("the nodes keep no files in {data}")
@@ -92,25 +96,49 @@ impl Setup {
         let smallest = sizes
             .filter(|it| *it > 1 && system.require_size(*it).is_ok())
             .min();
-        let nodes = (saved.map(|it| it.source.nodes).or(args.nodes.map(usize::from))).or(smallest);
+        let nodes = (saved.map(|it| it.source.nodes).or(args.nodes.map(usize::from)))
+            .or(smallest.filter(|_| system.is_clustered()))
+            .unwrap_or(1);
         let has_keys = lacks_key_values(system).is_none();
-        let named = saved.map_or(args.workload.clone(), |it| Some(it.source.workload.clone()?.name));
-        let own = named.or_else(|| system.workloads.keys().next().filter(|_| !has_keys).cloned());
-        let is_exercise = match &own {
+        let named = match saved {
+            // Findings of version 2 do not name the built-in workload.
+            Some(saved) => (saved.source.workload.as_ref().map(|it| it.name.clone()))
+                .or_else(|| has_keys.then(|| WRITE_ONCE.name.to_owned())),
+            None => args.workload.clone(),
+        };
+        let is_built_in =
+            |name: &String| Workload::named(name).is_some() && !system.workloads.contains_key(name);
+        let named = named.or_else(|| system.workloads.keys().next().filter(|_| !has_keys).cloned());
+        let is_exercise = match &named {
             Some(name) => AnyWorkload::own(name).resolved(system) == AnyWorkload::Exercise,
             None => !has_keys && system.exercise.is_some(),
         };
+        // The load of a single store has no other built-in workload.
+        let needs_trials = named.as_ref().map_or(!has_keys && !is_exercise, is_built_in);
         // By default, `exercise` tests each request of a single node.
-        let is_chosen = own.is_some() && (args.nodes.is_some() || args.scenario.is_some() || saved.is_some());
-        let nodes = match (obstacle(system), nodes) {
-            (Some(why), _) => return Ok(Err(why)),
-            _ if args.errors || args.writes.is_some() => {
-                return Ok(Err("--errors and --writes have a load of their own"));
+        let is_chosen =
+            named.is_some() && (args.nodes.is_some() || args.scenario.is_some() || saved.is_some());
+        let why_not = match obstacle(system, nodes) {
+            Some(why) => Some(why),
+            None if args.errors || args.writes.is_some() => {
+                Some("--errors and --writes have a load of their own")
             }
-            _ if is_exercise && !is_chosen => return Ok(Err("that needs --workload exercise")),
-            (None, Some(nodes @ 2..)) => nodes,
-            _ => return Ok(Err("it has one node")),
+            None if is_exercise && !is_chosen => Some("that needs --workload exercise"),
+            None if nodes == 1
+                && !needs_trials
+                && (is_exercise || args.scenario.is_none() && saved.is_none()) =>
+            {
+                Some("it has one node")
+            }
+            None => None,
         };
+        match (why_not, &named) {
+            (Some(why), Some(name)) if is_built_in(name) => {
+                bail!("cannot record the workload {name}, because {why}")
+            }
+            (Some(why), _) => return Ok(Err(why)),
+            (None, _) => {}
+        }
         let mut spec = RunSpec {
             cluster_name: Some(ClusterName::Lab),
             system_name: args.system.clone().unwrap_or_else(|| system.name.clone()),
@@ -120,31 +148,33 @@ impl Setup {
             ..RunSpec::default()
         };
         spec.give(Flag::Nodes).nodes = nodes;
-        spec.give(Flag::Seed).seed = args.seed;
+        let saved_seed = saved.and_then(|it| Some(it.source.workload.as_ref()?.seed));
+        spec.give(Flag::Seed).seed = saved_seed.unwrap_or(args.seed);
+        spec.known_bug.clone_from(&args.known_bug);
         spec.give(Flag::Nemesis).nemesis =
             Vec::from_iter(args.scenario.iter().map(|it| format!("{PREFIX}{it}")));
-        match own {
-            _ if is_exercise => spec.give(Flag::Workload).workload = AnyWorkload::Sequences,
-            Some(name) => spec.give(Flag::Workload).workload = workload(&name).map_err(anyhow::Error::msg)?,
-            None if has_keys => {
-                spec.give(Flag::Workload).workload = AnyWorkload::BuiltIn(&WRITE_ONCE);
-                // The recording gets no verdict, and this workload has no rules for the weaker models.
-                spec.consistency = Some("linearizable".to_owned());
-                spec.weights = Vec::from([("set", 9), ("get", 1)].map(|(f, weight)| Weighed {
-                    f: f.to_owned(),
-                    weight,
-                }));
-            }
-            None => {}
+        let is_weak =
+            Consistency::named(system.defaults.consistency.as_deref())? != Consistency::Linearizable;
+        let named = named.or_else(|| (has_keys && is_weak).then(|| WRITE_ONCE.name.to_owned()));
+        if is_exercise {
+            spec.give(Flag::Workload).workload = AnyWorkload::Sequences;
+        } else if let Some(name) = &named {
+            spec.give(Flag::Workload).workload = workload(name).map_err(anyhow::Error::msg)?;
         }
-        let config = Settings::for_system(system.clone(), &spec)?;
+        // A weaker model may allow the loss of a write, which `durability` does not.
+        if is_weak && spec.workload.built_in() == Some(&WRITE_ONCE) {
+            spec.consistency = Some("durable".to_owned());
+        }
+        let mut config = Settings::for_system(system.clone(), &spec)?;
+        favour_writes(&mut config)?;
         Ok(Some(config)
-            .filter(Settings::has_replicas)
+            .filter(|it| nodes == 1 || it.has_replicas())
             .ok_or("the system has no replicas"))
     }
 
     fn add_built_in(&mut self) -> Result<()> {
-        if self.config.promises_failover() {
+        let has_peers = self.config.nodes > 1;
+        if has_peers && self.config.promises_failover() {
             self.add(
                 if self.config.knows_leader() {
                     "election"
@@ -154,7 +184,12 @@ impl Setup {
                 None,
             )?;
         }
-        for name in [SNAPSHOT, LONG_ABSENCE, CATCH_UP, "restart"] {
+        let lags = if has_peers {
+            &[SNAPSHOT, LONG_ABSENCE, CATCH_UP][..]
+        } else {
+            &["growth"]
+        };
+        for name in lags.iter().chain(&["restart"]) {
             self.add(name, None)?;
         }
         for action in Vec::from_iter(operator_actions(&self.config.system, self.config.nodes)) {
@@ -191,6 +226,26 @@ impl Setup {
         }
         Ok(())
     }
+}
+
+/// Makes a load of single keys mostly write, and replace its keys so soon that later writes hide few losses.
+fn favour_writes(config: &mut Settings) -> Result<()> {
+    let is_write_once = config.workload.built_in() == Some(&WRITE_ONCE);
+    if !is_write_once && !config.workload.takes_any_values() {
+        return Ok(());
+    }
+    if !is_write_once {
+        config.operations_per_key = KEY_LIFE;
+        // This gives long values, by which a snapshot transfer is recognised.
+        config.trace_writes = true;
+    }
+    let shares = config.load().map_err(anyhow::Error::msg)?.shares();
+    let weighed = |(f, _): (&str, f64)| Weighed {
+        f: f.to_owned(),
+        weight: if f == "set" { 6 } else { 1 + u16::from(is_write(f)) },
+    };
+    config.weights = shares.into_iter().map(weighed).collect();
+    Ok(())
 }
 
 /// Refuses a user's script whose states could not be started as they were.

@@ -53,7 +53,7 @@ use self::findings::{CheckedRun, PROVED_PART};
 pub use self::incident::Incident;
 use self::interruptible::Signal;
 pub use self::recovery::{Baseline, FEWEST_FAILURES, HAS_CONTROLS, lasting_errors};
-pub use self::self_checks::{FATAL_LOG, is_about_io};
+pub use self::self_checks::{FATAL_LOG, failed_check_in, is_about_io};
 use crate::analysis::metadata::RunMetadata;
 use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline};
 use crate::logs;

@@ -136,13 +136,17 @@ pub(super) fn failed_checks(
     conduct: &Conduct,
     others: &[Incident],
 ) -> Vec<Incident> {
+    let patterns = history.header().other.get(FATAL_LOG).cloned();
+    let patterns: Vec<String> = patterns
+        .and_then(|it| serde_json::from_value(it).ok())
+        .unwrap_or_default();
     let mut incidents = Vec::new();
     for node in &history.header().nodes {
         let time = |at: Option<i64>| Nanos(at.map_or(conduct.end_ns, |at| conduct.end_ns.min(at as u64)));
         let sizes = logs::sizes(&dir.join(node));
         if let Ok(log) = logs::open(dir, node) {
             let lines = LogDigest::timed_lines(log, &sizes).map(|(at, line)| (time(at), line));
-            incidents.extend(logged_failures(history, conduct, node, lines));
+            incidents.extend(logged_failures(&patterns, conduct, node, lines));
         }
     }
     let quoted = Vec::from_iter(others.iter().flat_map(|it| it.occurrence().messages));
@@ -155,24 +159,26 @@ pub(super) fn failed_checks(
     incidents
 }
 
+/// The first failed check in the `log` of a node that had no disk fault, with its line.
+pub fn failed_check_in(log: &Path, fatal_log: &[String]) -> Option<(Finding, String)> {
+    let log = std::fs::read(log).ok()?;
+    let log = ordeal_model::redact(&String::from_utf8_lossy(&log));
+    let lines = log.lines().map(|line| (Nanos(0), line.to_owned()));
+    let finding = logged_failures(fatal_log, &Conduct::default(), "", lines)
+        .first()?
+        .occurrence();
+    let line = finding.messages.last()?.clone();
+    Some((finding, line))
+}
+
 /// The findings in the log of `node`, whose `lines` come with their times. Several may have one signature.
 fn logged_failures(
-    history: &History,
+    fatal_log: &[String],
     conduct: &Conduct,
     node: &str,
     lines: impl Iterator<Item = (Nanos, String)>,
 ) -> Vec<Incident> {
-    let patterns = history
-        .header()
-        .other
-        .get(FATAL_LOG)
-        .and_then(serde_json::Value::as_array);
-    let patterns = Vec::from_iter(
-        patterns
-            .into_iter()
-            .flatten()
-            .filter_map(|it| Regex::new(it.as_str()?).ok()),
-    );
+    let patterns = Vec::from_iter(fatal_log.iter().filter_map(|it| Regex::new(it).ok()));
     let (mut lines, mut incidents, mut seen) = (lines.peekable(), Vec::new(), BTreeSet::new());
     let opens_report = |line: &str| {
         let is_candidate = ["DATA RACE", "Sanitizer: ", "runtime error: "]
@@ -265,9 +271,9 @@ mod tests {
     use crate::analysis::made_up::{history, nemesis};
 
     fn signatures(log: &str) -> Vec<String> {
-        let history = history(&json!({FATAL_LOG: ["worker .* panicked"]}), Vec::new());
+        let fatal_log = ["worker .* panicked".to_owned()];
         let lines = log.lines().map(|it| (Nanos(0), it.to_owned()));
-        let found = logged_failures(&history, &Conduct::of(&history), "n1", lines);
+        let found = logged_failures(&fatal_log, &Conduct::default(), "n1", lines);
         found
             .iter()
             .map(|it| it.occurrence().signature.to_string())

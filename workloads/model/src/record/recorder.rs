@@ -7,13 +7,14 @@
 //! The file has a separate lock, so that writing does not block recording. Otherwise a slow disk would look like a slow
 //! system under test.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-use checker::history::{Event, EventKind, Header, Nanos, Process, ProcessId, Value, Writer};
+use checker::history::{Event, EventKind, Header, History, Nanos, Process, ProcessId, Value, Writer};
 use parking_lot::Mutex;
 
 use super::notation::Notation;
@@ -56,6 +57,15 @@ struct Inner {
     broken: Option<io::Error>,
 }
 
+impl Inner {
+    fn append(&mut self, event: Event) {
+        serde_json::to_writer(&mut self.lines, &event).expect("events are plain data");
+        self.lines.push(b'\n');
+        // Stop sending once the listener has disconnected.
+        self.listener.take_if(|listener| listener.send(event).is_err());
+    }
+}
+
 impl Recorder {
     /// Begins a history at `path`; its clock starts now. `listener` is sent every event in the order of the file.
     ///
@@ -63,6 +73,46 @@ impl Recorder {
     /// When the file cannot be written.
     pub fn create(path: &Path, header: &Header, listener: Option<Sender<Event>>) -> io::Result<Self> {
         Self::over(File::create_new(path)?, header, listener)
+    }
+
+    /// Begins a history with the events of `earlier`, whose clock it continues. The operations that are open there end
+    /// with an unknown outcome and this `error`.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn resume(
+        path: &Path,
+        header: &Header,
+        listener: Option<Sender<Event>>,
+        earlier: &History,
+        error: &str,
+    ) -> io::Result<Self> {
+        let mut recorder = Self::create(path, header, listener)?;
+        let inner = recorder.inner.get_mut();
+        let mut open = BTreeMap::new();
+        for event in earlier.events() {
+            inner.next_index = event.index + 1;
+            inner.last_event = event.time;
+            if let Process::Client(process) = event.process {
+                match event.kind {
+                    EventKind::Invoke => open.insert(process.0, event.clone()),
+                    _ => open.remove(&process.0),
+                };
+            }
+            inner.append(event);
+        }
+        recorder.start -= Duration::from_nanos(inner.last_event.0);
+        for invocation in open.into_values() {
+            recorder.record(Event {
+                kind: EventKind::Info,
+                error: Some(error.to_owned()),
+                rev: None,
+                intended: None,
+                other: serde_json::Map::new(),
+                ..invocation
+            });
+        }
+        Ok(recorder)
     }
 
     fn over(file: File, header: &Header, listener: Option<Sender<Event>>) -> io::Result<Self> {
@@ -210,16 +260,7 @@ impl Recorder {
         event.time = now;
         inner.next_index += 1;
         inner.last_event = now;
-        serde_json::to_writer(&mut inner.lines, &event).expect("events are plain data");
-        inner.lines.push(b'\n');
-        // Stop sending once the listener has disconnected.
-        if inner
-            .listener
-            .as_ref()
-            .is_some_and(|listener| listener.send(event).is_err())
-        {
-            inner.listener = None;
-        }
+        inner.append(event);
         let too_many = inner.lines.len() > MOST_WAITING;
         drop(inner);
         if too_many {

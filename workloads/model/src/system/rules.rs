@@ -19,11 +19,17 @@ use grpc_status::Status;
 pub(super) use grpc_status::status_pointer;
 
 /// The outcome of an operation, as far as its client can know.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     /// It happened; `value` is what a read returned.
     Ok {
         /// The value read; `None` where the operation returns none.
+        #[serde(
+            default,
+            skip_serializing_if = "Option::is_none",
+            deserialize_with = "present"
+        )]
         value: Option<Value>,
         /// The revision of a write, if the system reports it and the rule extracts it.
         rev: Option<i64>,
@@ -31,6 +37,11 @@ pub enum Outcome {
     /// A cas found another value and changed nothing. This counts as an observation of the key.
     Mismatch {
         /// The value that it found, if the system reported it.
+        #[serde(
+            default,
+            skip_serializing_if = "Option::is_none",
+            deserialize_with = "present"
+        )]
         current: Option<Value>,
     },
     /// It certainly did nothing.
@@ -43,6 +54,11 @@ pub enum Outcome {
         /// Why the outcome is unknown.
         error: String,
     },
+}
+
+/// Reads a stored `null` as the value of a missing key, and not as no value.
+fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(deserializer).map(Some)
 }
 
 /// A binding whose presence makes rules return values undecoded. No param of a system file can have this name.

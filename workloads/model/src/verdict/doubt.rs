@@ -82,6 +82,15 @@ impl DoubtKind {
         }
     }
 
+    /// Whether the store has misbehaved, without enough evidence for a finding. Other runs that pass do not remove
+    /// such a doubt. Any other kind only says that a run has tested too little.
+    pub fn is_suspicion(self) -> bool {
+        matches!(
+            self,
+            Self::KilledFromOutside | Self::SuspectExit | Self::Unconfirmed
+        )
+    }
+
     /// Whether this kind of doubt can be a mere side effect of a bug that stopped the system partway through the run.
     pub(super) fn follows_from_a_stop(self) -> bool {
         matches!(

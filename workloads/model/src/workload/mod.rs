@@ -13,6 +13,7 @@ mod collection;
 mod counter;
 mod create;
 mod interactive;
+mod journal;
 mod key_life;
 mod lease;
 mod list_append;
@@ -46,6 +47,7 @@ use checker::history::Value;
 
 pub use any::{AnyWorkload, NoLoad};
 pub use broker::{BROKER, Drain};
+pub use journal::{LoadCall, LoadJournal, calls_of, resume_load};
 pub use own::{OwnWorkload, invocation_of};
 pub use scan::scan_request;
 pub use shape::reserve::{Reserved, reserve};

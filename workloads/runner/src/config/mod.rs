@@ -129,6 +129,13 @@ impl Settings {
         promises_recovery(&self.system, self.nodes, fault)
     }
 
+    /// Whether every read must show all acknowledged writes, and is checked on its own.
+    pub fn is_linearizable(&self) -> bool {
+        use ordeal_judge::consistency::Consistency;
+        self.workload.built_in().is_some()
+            && Consistency::named(self.consistency.as_deref()).is_ok_and(|it| it == Consistency::Linearizable)
+    }
+
     /// Whether the online checker stops the load. It cannot tell a known bug from a new one.
     pub(crate) fn stops_at_violation(&self) -> bool {
         !self.keep_going && self.known_bugs().is_empty()

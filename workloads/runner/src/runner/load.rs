@@ -220,14 +220,17 @@ impl Run<'_> {
         }
     }
 
-    /// Creates the load with its longest allowed time limit, and a handle that lets the fault driver steer it. `instead`
-    /// replaces the workload's own generator.
-    pub(super) fn steered_load(&self, instead: Option<Box<dyn Load>>) -> (Box<dyn Load>, Steering) {
+    /// Creates the load with its longest allowed time limit, and a handle that lets the fault driver steer it. `adapt`
+    /// gets the workload's own generator.
+    pub(super) fn steered_load(
+        &self,
+        adapt: impl FnOnce(Box<dyn Load>) -> Box<dyn Load>,
+    ) -> (Box<dyn Load>, Steering) {
         let mut config = self.config.clone();
         config.time_limit = config.longest_load();
         let mut steering = None;
         let load = config.load_through(|load| {
-            let load = instead.unwrap_or(load);
+            let load = adapt(load);
             let keys = LoadOptions::for_system(
                 &config.system,
                 config.seed,

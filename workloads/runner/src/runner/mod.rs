@@ -16,6 +16,7 @@ pub(crate) mod player;
 mod policy;
 pub(crate) mod process;
 mod recording;
+pub(crate) mod trial;
 
 pub use analyze::analyze;
 pub use launch::simulated::{guest_inputs, run_to_stop};
@@ -28,14 +29,14 @@ use anyhow::{Context, Result, bail};
 use ordeal_cluster::{Client, Cluster, Link, Provisioner, StartPlan, guest};
 use ordeal_judge::Note;
 use ordeal_model::disks::DiskRecord;
-use ordeal_model::{AnyWorkload, Clients, Member, RunDir, program_copy, write_whole};
+use ordeal_model::{AnyWorkload, Clients, Load, Member, RunDir, program_copy, write_whole};
 
 use crate::config::Settings;
 use crate::config::schedule::Schedule;
 use analyze::{closing_line, conclude, report_is_in};
 use analyze::{control, node_data};
 use clients::workers::Workers;
-use driver::events;
+use driver::{Driver, events};
 use launch::{pods, simulated};
 use process::progress::Live;
 use process::pulse::Pulse;
@@ -208,7 +209,8 @@ impl Run<'_> {
         let client = self.cluster.client(&self.config.system, self.config.timeout)?;
         let startup = self.await_cluster(&client, signals).await?;
 
-        let recording = self.start_recording(live)?;
+        let header = self.header(self.plan(), self.config.again());
+        let recording = self.start_recording(&header, None, live)?;
         let _capture = self.start_capture(&recording);
         let disks = self.start_disk_capture(&recording);
         let inspector = Inspector::start(self.cluster, &recording.recorder, self.dir.path());
@@ -249,7 +251,7 @@ impl Run<'_> {
         signals: &Signals,
         startup: Duration,
     ) -> Result<Option<Note>> {
-        let (load, steering) = self.steered_load(None);
+        let (load, steering) = self.steered_load(|load| load);
         let mut driver = self.fault_driver(workers, recording, startup, &steering);
         workers.steering = (!self.config.families.is_empty()).then_some(steering);
 
@@ -257,6 +259,18 @@ impl Run<'_> {
             .load_under_faults(workers, load, &mut driver, recording)
             .await?;
         self.end_faults(&mut driver, recording, signals);
+        self.audit_and_read(workers, &*load, &mut driver, recording).await
+    }
+
+    /// Ends the load, and runs the last audit and the final phase.
+    async fn audit_and_read(
+        &self,
+        workers: &mut Workers,
+        load: &dyn Load,
+        driver: &mut Driver<'_>,
+        recording: &Recording,
+    ) -> Result<Option<Note>> {
+        let signals = &workers.signals.clone();
         // Whether the run has already failed, so that an audit cannot change its verdict. A violation is enough only
         // if no known bugs are listed. Otherwise the violation may be a known bug, and the rest of the run must still
         // be checked.
@@ -264,11 +278,11 @@ impl Run<'_> {
             recording.violation.borrow().is_some() && self.config.known_bugs().is_empty()
                 || recording.node_failure().is_some()
         };
-        self.end_load(&*load, recording, signals);
+        self.end_load(load, recording, signals);
         // Reset `stop` before checking for a violation, so that one that arrives after the check still stops the audit.
         recording.stop.send_replace(false);
         if !is_decided() && recording.failure(signals, true).is_none() {
-            self.last_audit(workers, &mut driver, recording).await?;
+            self.last_audit(workers, driver, recording).await?;
         }
         recording.stop.send_replace(true);
         workers.steering = None;

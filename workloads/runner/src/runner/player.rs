@@ -1,20 +1,22 @@
 //! Runs scripts under load, one after another, for a caller that chooses each from what the last one has shown.
 //!
-//! The load stops between two scripts. There are no final reads and no verdict.
+//! The load stops between two scripts. The run ends as any other does, with an audit and final reads.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use checker::history::{Nanos, Value};
+use checker::history::{History, Nanos, Value};
 use nemesis::backend::lab::Lab;
 use nemesis::fault::script::Script;
 use nemesis::plan::FaultStep;
-use nemesis::{FaultKind, FaultPlan, FaultSpec};
-use ordeal_cluster::{Exerciser, Provisioner, StartPlan, programs_folder};
-use ordeal_model::{AnyWorkload, Invocation, Load, Outcome, RunDir};
+use nemesis::{FaultKind, FaultPlan, FaultSpec, NodeId};
+use ordeal_cluster::{Client, Exerciser, Provisioner, StartPlan, programs_folder};
+use ordeal_judge::{FINAL, Plan};
+use ordeal_model::{AnyWorkload, Invocation, Load, LoadJournal, Outcome, RunDir};
 use tokio::runtime::Runtime;
 
+use super::clients::sampled::Sampled;
 use super::clients::steering::Steering;
 use super::clients::workers::Workers;
 use super::exercise::load::SequenceLoad;
@@ -23,23 +25,36 @@ use super::process::progress::Live;
 use super::process::signals::Signals;
 use super::recording::Recording;
 use super::{Run, runtime};
-use crate::config::Settings;
 use crate::config::schedule::Schedule;
+use crate::config::{LONGEST_LOAD, Settings};
 
 /// How often a running script is checked for a reason to end it.
 const POLL: Duration = Duration::from_millis(50);
 
-/// A cluster that is ready, with its clients and its history.
+/// A cluster with its clients and its history.
 pub struct Player<'a> {
-    run: Run<'a>,
-    runtime: &'a Runtime,
-    recording: Recording,
-    workers: Workers,
+    pub(super) run: Run<'a>,
+    pub(super) runtime: &'a Runtime,
+    pub(super) recording: Recording,
+    pub(super) workers: Workers,
     load: Option<Box<dyn Load>>,
-    steering: Steering,
+    pub(super) steering: Steering,
     exerciser: Option<Arc<Exerciser>>,
-    /// How long the cluster took to start.
+    /// The calls to the load, from which a trial continues it.
+    pub journal: LoadJournal,
+    /// When the nodes were first started.
+    pub launched: Instant,
+    /// How long they took to start.
     pub startup: Duration,
+}
+
+/// The parts of a player that exist before its history does.
+pub(super) struct Launch<'a> {
+    pub(super) run: Run<'a>,
+    pub(super) runtime: &'a Runtime,
+    pub(super) client: Client,
+    pub(super) signals: Signals,
+    live: Arc<Live>,
 }
 
 /// Starts a cluster on simulated disks, and stops it after `work`. The history is written to `dir`.
@@ -49,62 +64,130 @@ pub fn with_player<T>(
     dir: &RunDir,
     work: impl FnOnce(&mut Player<'_>) -> Result<T>,
 ) -> Result<T> {
-    file_limit::make_room(config.concurrency)?;
-    let (runtime, live, launched) = (runtime()?, Arc::new(Live::silent()), Instant::now());
+    let faults = config.families.concat();
     let plan = StartPlan {
+        watches_files: true,
+        ..start_plan(config, dir, &faults)
+    };
+    with_cluster(config, provisioner, plan, None, |launch| {
+        let Launch {
+            run, runtime, client, ..
+        } = &launch;
+        let startup = runtime.block_on(run.await_cluster(client, &launch.signals))?;
+        let exerciser = exerciser(config, dir)?.map(Arc::new);
+        let mut sequences = None;
+        if let Some(exerciser) = &exerciser {
+            let drawn = runtime.block_on(exerciser.sequences(&run.cluster.serving()[0], config.seed))?;
+            sequences = Some(Box::new(SequenceLoad::new(drawn)) as Box<dyn Load>);
+        }
+        let journal = LoadJournal::default();
+        let mut player = launch.record(None, startup, |load| journal.watch(sequences.unwrap_or(load)))?;
+        if let Some(exerciser) = &exerciser {
+            player.workers.client = player.workers.client.clone().exercising(exerciser.clone());
+        }
+        player.exerciser = exerciser;
+        player.journal = journal;
+        work(&mut player)
+    })
+}
+
+pub(super) fn start_plan<'a>(
+    config: &'a Settings,
+    dir: &'a RunDir,
+    faults: &'a [FaultSpec],
+) -> StartPlan<'a> {
+    StartPlan {
         system: &config.system,
         nodes: config.nodes,
         dir,
         seed: config.seed,
-        faults: &config.families.concat(),
+        faults,
         has_all_faults: false,
         functions: None,
-        watches_files: true,
+        watches_files: false,
         owner: std::process::id(),
-    };
-    let cluster = provisioner.start(&plan, &runtime)?;
+    }
+}
+
+/// Provisions a cluster without the node that is `absent`, and stops it after `work`.
+pub(super) fn with_cluster<T>(
+    config: &Settings,
+    provisioner: &mut dyn Provisioner,
+    plan: StartPlan<'_>,
+    absent: Option<&NodeId>,
+    work: impl FnOnce(Launch<'_>) -> Result<T>,
+) -> Result<T> {
+    file_limit::make_room(config.concurrency)?;
+    let runtime = runtime()?;
+    let live = Arc::new(Live::silent());
+    let launched = Instant::now();
+    let mut cluster = provisioner.start(&plan, &runtime)?;
     cluster.nemesis.lock().exclude(config.exclusions.clone());
-    let signals = Signals::install(&runtime, &live)?;
-    let run = Run {
-        config,
-        provisioner,
-        cluster: &cluster,
-        dir,
-        schedule: &Schedule::of(config)?,
-        named: Vec::new(),
-        launched,
-    };
-    let exerciser = exerciser(config, dir)?.map(Arc::new);
-    let mut player = runtime.block_on(async {
-        let client = cluster.client(&config.system, config.timeout)?;
-        let startup = run.await_cluster(&client, &signals).await?;
-        let recording = run.start_recording(&live)?;
-        // The task ends with the runtime.
-        run.watch_leaders(&client, &recording);
-        let (mut workers, mut sequences) = (run.workers(&client, &recording, &signals), None);
-        if let Some(exerciser) = &exerciser {
-            workers.client = client.clone().exercising(exerciser.clone());
-            let drawn = exerciser.sequences(&cluster.serving()[0], config.seed).await?;
-            sequences = Some(Box::new(SequenceLoad::new(drawn)) as Box<dyn Load>);
+    if let Some(node) = absent {
+        cluster.leave_out(node);
+    }
+    let client = runtime.block_on(async { cluster.client(&config.system, config.timeout) })?;
+    let result = work(Launch {
+        run: Run {
+            config,
+            provisioner,
+            cluster: &cluster,
+            dir: plan.dir,
+            schedule: &Schedule::of(config)?,
+            named: Vec::new(),
+            launched,
+        },
+        runtime: &runtime,
+        client,
+        signals: Signals::install(&runtime, &live)?,
+        live,
+    });
+    cluster.stop();
+    runtime.shutdown_background();
+    result
+}
+
+impl<'a> Launch<'a> {
+    /// Starts the history, or continues an `earlier` one. `adapt` gets the workload's generator.
+    pub(super) fn record(
+        self,
+        earlier: Option<&History>,
+        startup: Duration,
+        adapt: impl FnOnce(Box<dyn Load>) -> Box<dyn Load>,
+    ) -> Result<Player<'a>> {
+        let Self { run, runtime, .. } = self;
+        let _within = runtime.enter();
+        // The scripts decide how much is done under load, so only the final phase has a minimum.
+        let mut plan = run.plan();
+        plan.minimum.retain(|it| it.phase == FINAL);
+        let plan = Plan {
+            minimum: plan.minimum,
+            replicas: plan.replicas,
+            ..Plan::default()
+        };
+        let mut header = run.header(plan, String::new());
+        if let Some(earlier) = earlier {
+            header.nodes.clone_from(&earlier.header().nodes);
         }
-        let (load, steering) = run.steered_load(sequences);
+        let recording = run.start_recording(&header, earlier, &self.live)?;
+        // The task ends with the runtime.
+        run.watch_leaders(&self.client, &recording);
+        let mut workers = run.workers(&self.client, &recording, &self.signals);
+        let (load, steering) = run.steered_load(adapt);
         workers.steering = Some(steering.clone());
-        anyhow::Ok(Player {
+        Ok(Player {
+            launched: run.launched,
             run,
-            runtime: &runtime,
+            runtime,
             recording,
             workers,
             load: Some(load),
             steering,
-            exerciser,
+            exerciser: None,
+            journal: LoadJournal::default(),
             startup,
         })
-    })?;
-    let result = work(&mut player);
-    drop(player);
-    cluster.stop();
-    runtime.shutdown_background();
-    result
+    }
 }
 
 /// `None` unless the load is that of `[exercise]`.
@@ -150,17 +233,7 @@ impl Player<'_> {
     /// Runs `script`, waits until the system has recovered, and flushes the history. Returns early at `deadline`, or if a
     /// node crashes.
     pub fn play(&mut self, script: &Script, deadline: Instant) -> Result<()> {
-        let fault = FaultSpec::from(FaultKind::Script(script.clone()));
-        let mut plan = FaultPlan::calm(self.run.config.seed, POLL);
-        plan.steps
-            .push(FaultStep::new(Duration::ZERO, fault.clone(), Duration::ZERO));
-        let mut config = Settings {
-            families: vec![vec![fault]],
-            plan: Some((self.run.dir.path().to_owned(), plan)),
-            ..self.run.config.clone()
-        };
-        (config.spec.time_limit, config.spec.open_ended) = (POLL, true);
-        let config = &config;
+        let config = &self.scripted(script);
         let run = Run {
             config,
             schedule: &Schedule::of(config)?,
@@ -187,5 +260,57 @@ impl Player<'_> {
             bail!("{signal} during the recording");
         }
         Ok(recording.recorder.flush()?)
+    }
+
+    /// Whether the online checker has seen a violation.
+    pub fn is_violated(&self) -> bool {
+        self.recording.violation.borrow().is_some()
+    }
+
+    /// Ends the history. If `is_thorough` and no node has failed, an audit and the final reads come first. With
+    /// `is_sampled`, those cover only some of many keys.
+    pub fn finish(&mut self, is_thorough: bool, is_sampled: bool) -> Result<()> {
+        let nothing = Script {
+            name: String::new(),
+            repeat: 1,
+            steps: Vec::new(),
+        };
+        let config = &self.scripted(&nothing);
+        let run = Run {
+            config,
+            schedule: &Schedule::of(config)?,
+            named: Vec::new(),
+            ..self.run
+        };
+        let recording = &self.recording;
+        let load = self.load.take().context("the load has failed")?;
+        let load: Box<dyn Load> = if is_sampled { Box::new(Sampled(load)) } else { load };
+        let over = self.runtime.block_on(async {
+            if !is_thorough || recording.faults.has_failed() {
+                return Ok(None);
+            }
+            let mut driver = run.fault_driver(&self.workers, recording, self.startup, &self.steering);
+            run.audit_and_read(&mut self.workers, &*load, &mut driver, recording)
+                .await
+        })?;
+        recording.record_end(over, &self.workers.signals);
+        recording.close(self.is_violated())
+    }
+
+    /// The settings of a run that begins `script` now.
+    fn scripted(&self, script: &Script) -> Settings {
+        let fault = FaultSpec::from(FaultKind::Script(script.clone()));
+        let mut plan = FaultPlan::calm(self.run.config.seed, POLL);
+        plan.steps
+            .push(FaultStep::new(Duration::ZERO, fault.clone(), Duration::ZERO));
+        let mut config = Settings {
+            families: vec![vec![fault]],
+            plan: Some((self.run.dir.path().to_owned(), plan)),
+            ..self.run.config.clone()
+        };
+        config.time_limit = POLL;
+        config.open_ended = true;
+        config.extend_to = Some(Duration::from_nanos(self.recording.recorder.now().0) + LONGEST_LOAD);
+        config
     }
 }

@@ -1,13 +1,12 @@
 //! Has a run judged, performs the controls that the judge asks for, and gathers what the reports show.
 
 use anyhow::Result;
-use ordeal_judge::{Checked, Exercised, Judgement, RunMetadata, Timeline, node_log, violation};
+use ordeal_judge::{Checked, Exercised, Judgement, Request, RunMetadata, Timeline, node_log, violation};
 use ordeal_model::Script;
 use ordeal_model::results::AnomalyRecord;
 use ordeal_report::{Details, Diagnosis, OnsetDetails};
 
-use super::{control, follow_up};
-use crate::runner::process::signals::Signals;
+use super::follow_up;
 use crate::runner::recording::header::NOT_TESTED;
 
 /// A judged run, with its explanations.
@@ -20,14 +19,18 @@ pub(super) struct Examined<'a> {
     pub(super) details: Details,
 }
 
-pub(super) fn examine<'a>(checked: &'a Checked<'a>, signals: Option<&Signals>) -> Result<Examined<'a>> {
+/// `perform` stores the outcome of a control, and returns whether there may be a new one.
+pub(super) fn examine<'a>(
+    checked: &'a Checked<'a>,
+    perform: impl Fn(&Request) -> bool,
+) -> Result<Examined<'a>> {
     let timeline = Timeline::of(checked.run.history, &checked.conduct);
     let (mut judgement, mut asked) = (checked.judge(&timeline)?, Vec::new());
     while let Some(request) = std::mem::take(&mut judgement.lacks)
         .into_iter()
         .find(|it| !asked.contains(it))
     {
-        if control::perform(checked.run.dir, &request, signals) {
+        if perform(&request) {
             asked.push(request);
             judgement = checked.judge(&timeline)?;
         }

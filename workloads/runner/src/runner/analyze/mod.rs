@@ -10,6 +10,7 @@ pub(super) mod json;
 pub(super) mod node_data;
 mod run_info;
 mod save;
+pub(crate) mod silent;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ pub(super) fn conclude(
         signal: signal.as_ref().map(|it| it as _),
     };
     let checked = run.check()?;
-    let mut examined = examine(&checked, signals)?;
+    let mut examined = examine(&checked, |request| control::perform(dir, request, signals))?;
     let run = run_info(dir, &history, &examined);
     let input = ReportInput {
         history: &history,

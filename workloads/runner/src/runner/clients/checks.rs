@@ -22,6 +22,11 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The most reads of one check at one node. The newest keys are kept.
 const MOST_READS: usize = 500;
 
+/// Whether a final read may be sent at any time. Watches and dequeues depend on the state of the load, or change it.
+pub(crate) fn is_plain_read(read: &Invocation) -> bool {
+    matches!(read.f, "get" | "read" | "txn" | "scan") && !is_mutation(read.f, &read.value)
+}
+
 /// How the fault driver asks for a check.
 #[derive(Clone, Default)]
 pub(crate) struct Request {
@@ -66,12 +71,7 @@ impl Checks {
             Vec::new()
         };
         let nodes = self.request.nodes.lock().take();
-        // Keep only plain reads. Watches and dequeues depend on the state of the load, or change it.
-        reads.retain(|read| {
-            matches!(read.f, "get" | "read" | "txn" | "scan")
-                && !is_mutation(read.f, &read.value)
-                && (nodes.is_some() || !self.checked.contains(&read.key))
-        });
+        reads.retain(|read| is_plain_read(read) && (nodes.is_some() || !self.checked.contains(&read.key)));
         reads.drain(..reads.len().saturating_sub(MOST_READS));
         // An operation on several keys has an empty `key`, which must not be marked as checked.
         let keys = reads.iter().map(|read| read.key.clone());

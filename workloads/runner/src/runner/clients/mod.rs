@@ -4,6 +4,7 @@ pub(super) mod attempts;
 pub(super) mod backoff;
 pub(super) mod checks;
 pub(super) mod rereads;
+pub(super) mod sampled;
 pub(super) mod scheduling;
 pub(super) mod steering;
 pub(super) mod timer;

@@ -35,7 +35,13 @@ impl Run<'_> {
             Arc::new(Mutex::new(disks::ring())),
             recording.recorder.instant(Nanos(0)),
         );
-        for (node, name) in self.header().nodes.iter().enumerate() {
+        for (node, name) in self
+            .cluster
+            .members
+            .iter()
+            .map(|it| it.id.to_string())
+            .enumerate()
+        {
             let ring = ring.clone();
             let observer = move |file| {
                 // The clock is read under the lock, so that the events of all disks are in order of time.

@@ -20,7 +20,8 @@ const LEAST_SHARE: f64 = 0.02;
 pub(crate) const NOT_TESTED: &str = "not-tested";
 
 impl Run<'_> {
-    pub(crate) fn header(&self) -> Header {
+    /// `plan` is what the run must achieve, and `again` the command that repeats it.
+    pub(crate) fn header(&self, plan: Plan, again: String) -> Header {
         let config = self.config;
         let mut header = Header {
             seed: Some(config.seed),
@@ -116,13 +117,13 @@ impl Run<'_> {
         settings.extend((self.cluster.key_prefix()).map(|prefix| ("key prefix".to_owned(), prefix)));
         let metadata = RunMetadata {
             test: config.test_name(),
-            plan: self.plan(),
+            plan,
             settings,
             versions: versions
                 .into_iter()
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
-            again: config.again(),
+            again,
             known_bugs: config.known_bugs(),
             addresses: self
                 .cluster

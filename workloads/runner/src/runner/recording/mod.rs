@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
+use checker::history::{Header, History};
 use ordeal_judge::{Note, Violated};
 use ordeal_model::Ring;
 use ordeal_model::recorder::Recorder;
@@ -33,6 +34,8 @@ use faults::Watch;
 
 /// The variable through which a campaign tells a run when its budget ends, in milliseconds since 1970.
 pub const DEADLINE: &str = "ORDEAL_DEADLINE";
+/// The error of the operations that a crash state has interrupted.
+const ALL_FAILED: &str = "all nodes failed before a response";
 const BUDGET_ENDED: &str = "the budget ended";
 
 /// The history being written, and everything that may end the load early.
@@ -115,7 +118,9 @@ impl Recording {
         match over {
             Some(over) => over.record(&self.recorder, "over"),
             None => Note::CutShort {
-                by: signals.came().unwrap_or_else(|| BUDGET_ENDED.to_owned()),
+                by: self
+                    .cut_short(signals, false)
+                    .unwrap_or_else(|| BUDGET_ENDED.to_owned()),
             }
             .record(&self.recorder, "cut-short"),
         };
@@ -140,17 +145,26 @@ impl Recording {
 }
 
 impl Run<'_> {
-    /// Creates the history, which starts the run's clock, and connects the online checker and the nemesis to it.
-    pub(super) fn start_recording(&self, live: &Arc<Live>) -> Result<Recording> {
+    /// Creates the history, which starts the run's clock, and connects the online checker and the nemesis to it. A trial
+    /// continues the `earlier` history.
+    pub(super) fn start_recording(
+        &self,
+        header: &Header,
+        earlier: Option<&History>,
+        live: &Arc<Live>,
+    ) -> Result<Recording> {
         let stop = watch::Sender::new(false);
         let stop_early = (!self.config.keep_going).then(|| stop.clone());
-        let header = self.header();
         let judge = online::judge(
-            &header,
+            header,
             self.config.stops_at_violation().then(|| stop.clone()),
             live,
         )?;
-        let recorder = Recorder::create(&self.dir.join("history.jsonl"), &header, Some(judge.events))?;
+        let path = self.dir.join("history.jsonl");
+        let recorder = match earlier {
+            Some(earlier) => Recorder::resume(&path, header, Some(judge.events), earlier, ALL_FAILED)?,
+            None => Recorder::create(&path, header, Some(judge.events))?,
+        };
         let recorder = Arc::new(recorder);
         let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
         faults.over(
