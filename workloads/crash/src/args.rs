@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use nemesis::disk::Rules;
-use ordeal_model::{Bug, KnownBug};
+use ordeal_model::{Bug, DurationRange, KnownBug};
 use ordeal_runner::duration;
 
 /// The flags that do not apply to a command.
@@ -93,6 +93,12 @@ pub struct CrashArgs {
     /// For `hunt`: leave out these faults, as `except` in `[scope]` does
     #[arg(long, hide = true, value_delimiter = ',', value_name = "FAULT,...")]
     pub(super) except: Vec<String>,
+    /// For `hunt`: its `--recovery`
+    #[arg(long, hide = true, value_name = "MIN..MAX")]
+    pub(super) recovery: Option<DurationRange>,
+    /// For `hunt`: its `--consistency`
+    #[arg(long, hide = true, value_name = "MODEL")]
+    pub(super) consistency: Option<String>,
     /// For `replay`: stop after the required states and this many in all. Record no stacks
     #[arg(long, hide = true, value_name = "N")]
     pub(super) enough: Option<u64>,
@@ -119,6 +125,8 @@ impl CrashArgs {
             ("--writes", self.writes.map(|writes| writes.to_string())),
             ("--nodes", self.nodes.map(|nodes| nodes.to_string())),
             ("--disk", disk.map(|value| value.get_name().to_owned())),
+            ("--recovery", self.recovery.map(|range| range.to_string())),
+            ("--consistency", self.consistency.clone()),
             ("--bug", self.bug.map(|bug| bug.name.to_owned())),
             (
                 "--except",

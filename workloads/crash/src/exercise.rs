@@ -170,10 +170,6 @@ impl Workload for Exercise {
         Ok(vec![(DUMP, String::new(), Value::Nil)])
     }
 
-    fn further_writes(&self) -> Vec<Invocation> {
-        Vec::new()
-    }
-
     fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
         // A request that timed out has no dump, so any state may be its effect.
         let (Some(last), Some(dumps), [(_, found)]) = (
@@ -224,7 +220,13 @@ impl Workload for Exercise {
         }))
     }
 
-    fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation> {
+    fn check_again(
+        &self,
+        _: Past<'_>,
+        (recovered, again): (&Observed, &Observed),
+        _: &[Invocation],
+        promise: Durability,
+    ) -> Option<Violation> {
         let change =
             change(&recovered.first()?.1, &again.first()?.1).filter(|_| promise != Durability::Opens)?;
         Some(violation(Symptom::WrongData, "the dump has changed", change))

@@ -37,8 +37,8 @@ pub(super) struct RunFinding {
     pub(super) finding: Finding,
     /// Where it was made, and what the store did.
     pub(super) sentence: String,
-    /// The folder of its run.
-    pub(super) run: Image,
+    /// The folder of its run. The load of a single store has none.
+    pub(super) run: Option<Image>,
     pub(super) after: Duration,
 }
 

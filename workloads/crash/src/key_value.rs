@@ -149,15 +149,40 @@ impl Workload for KeyValue {
         Ok(check_from(empty.collect(), past, recovered, promise))
     }
 
-    fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation> {
-        let writes = &self.further_writes();
-        let past = Past {
-            writes,
-            acknowledged: writes.len(),
-            ..Past::default()
+    /// A write that was never acknowledged may take effect after the first read, and before or after the further ones.
+    fn check_again(
+        &self,
+        past: Past<'_>,
+        (recovered, again): (&Observed, &Observed),
+        further: &[Invocation],
+        promise: Durability,
+    ) -> Option<Violation> {
+        let open = past.writes.iter().skip(past.acknowledged);
+        let late = Vec::from_iter(open.filter(|it| is_late(it, recovered, again)).cloned());
+        let check = |writes: &[Invocation]| {
+            let past = Past {
+                writes,
+                acknowledged: writes.len(),
+                ..Past::default()
+            };
+            check_from(recovered.clone(), past, again, promise)
         };
-        check_from(recovered.clone(), past, again, promise)
+        check(&[&late, further].concat())?;
+        check(&[further, &late].concat())?;
+        check(further)
     }
+}
+
+/// Whether `again` shows an effect of `write` that `recovered` lacks.
+fn is_late(write: &Invocation, recovered: &Observed, again: &Observed) -> bool {
+    let mut applied = recovered.clone();
+    apply(&mut applied, write);
+    let is_appended = |old: &Value| {
+        let texts = old.as_str().zip(write.value.as_str());
+        write.f == "append" && texts.is_some_and(|(old, piece)| old.ends_with(piece))
+    };
+    let mut values = recovered.iter().zip(&applied).zip(again);
+    values.any(|((old, new), found)| old != new && new == found && !is_appended(&old.1))
 }
 
 /// Checks that `found` results from applying a prefix of the writes to `state`, and that `promise` allows that prefix.
@@ -355,9 +380,48 @@ mod tests {
             assert_eq!(symptom(&state, Durability::Prefix), prefix);
             assert_eq!(symptom(&state, Durability::Opens), None);
         }
-        assert!(
-            load.check_again(&after(2), &after(2), Durability::Acknowledged)
-                .is_some()
+    }
+
+    #[test]
+    fn second_recovery_has_the_further_writes_and_perhaps_an_open_one() {
+        let load = KeyValue::new(&System::find("kvnode").expect("shipped"), 1);
+        let (set, append) = (
+            |key: &str, value| Invocation::new("set", key, Value::Int(value)),
+            Invocation::new("append", "list", Value::from("7,")),
         );
+        // The first four are acknowledged or open, and the others follow the recovery.
+        let writes = [
+            &[set("k1", 1), set("k1", 2), set("k0", 3), append],
+            &load.further_writes()[..],
+        ]
+        .concat();
+        let (past, further) = (
+            |acknowledged| Past {
+                writes: &writes[..4],
+                acknowledged,
+                ..Past::default()
+            },
+            &writes[4..],
+        );
+        let all = Past {
+            writes: &writes,
+            ..Past::default()
+        };
+        for (acknowledged, first, second, is_valid) in [
+            (1, &[0][..], &[0, 4, 5][..], true),
+            (1, &[0], &[0, 1, 4, 5], true),
+            (1, &[0], &[0, 4, 5, 2], true),
+            (1, &[0], &[0, 3, 4, 5], true),
+            (1, &[0], &[0], false),
+            (1, &[0], &[0, 1, 5], false),
+            (1, &[0, 1], &[0, 4, 5], false),
+            (3, &[0, 1, 2], &[0, 1, 2, 4], false),
+            (3, &[0, 1, 2, 3], &[0, 1, 2, 3, 3, 4, 5], false),
+        ] {
+            let [recovered, again] = [first, second].map(|kept| observe(&load, all, kept.iter().copied()));
+            let states = (&recovered, &again);
+            let violation = load.check_again(past(acknowledged), states, further, Durability::Acknowledged);
+            assert_eq!(violation.is_none(), is_valid, "{first:?}, then {second:?}");
+        }
     }
 }

@@ -53,7 +53,9 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, FromArgMatches};
 use nemesis::backend::lab::LabHandle;
 use ordeal_model::redacted::{remember, write_report};
-use ordeal_model::{Doubt, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole};
+use ordeal_model::{
+    Doubt, Finding, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole,
+};
 use ordeal_runner::TerminationSignals;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
@@ -65,7 +67,7 @@ use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
 use explore::{Explored, Explorer, LOG_LINES, Plan};
 pub use findings::is_same_bug;
-use findings::{FailingStates, FailureGroup};
+use findings::{FailingStates, FailureGroup, RunFinding};
 use names::RandomNames;
 use points::Points;
 pub use results::{FindingResult, RESULTS, Summary, Verdict, findings};
@@ -76,6 +78,7 @@ use stacks::Tracer;
 use subject::{Attempt, Place, Profile, Rerun, Subject, Tester};
 use system::SystemSubject;
 use timeline::Timeline;
+use workload::Symptom;
 
 /// A second recording may take a quarter of the budget, and at least this long.
 const LEAST_RERUN: Duration = Duration::from_secs(15);
@@ -105,13 +108,14 @@ struct Replayed {
 }
 
 impl Crash {
-    pub fn new(args: CrashArgs) -> Result<Self> {
+    pub fn new(mut args: CrashArgs) -> Result<Self> {
         let read = |folder: &PathBuf| anyhow::Ok((Saved::read(folder)?, folder.canonicalize()?));
         let saved = args.replay.as_ref().map(read).transpose()?;
         let (mut system, setup) = (args.system.clone(), args.setup.clone());
         let mut commands =
             (args.run.clone().zip(args.check.clone())).map(|(run, check)| Commands { setup, run, check });
         if let Some((Saved { source, .. }, folder)) = &saved {
+            args.consistency.clone_from(&source.consistency);
             commands = source.commands.clone().map(|commands| Commands {
                 check: with_packed_scripts(folder, &commands.check),
                 ..commands
@@ -278,6 +282,26 @@ impl Crash {
             notes.extend(located);
         }
         explored.notes.splice(..0, notes);
+        let has_assertion = explored
+            .findings
+            .iter()
+            .any(|it| it.violation.symptom == Symptom::Assertion);
+        if let Some((finding, line)) = load.assertion.as_ref().filter(|_| !has_assertion) {
+            let known = self
+                .profile
+                .known_bugs
+                .iter()
+                .find(|it| finding.fits(&it.signature));
+            explored.of_runs.push(RunFinding {
+                finding: Finding {
+                    known: known.map(|it| it.reason.clone()),
+                    ..finding.clone()
+                },
+                sentence: format!("while the store was recorded, it logged \"{}\"", line.trim()),
+                run: None,
+                after: Duration::from_secs_f64(seconds),
+            });
+        }
         self.conclude(plan, explored, dir, (calls, subject.distinct_states()), doubt)
     }
 
@@ -307,8 +331,11 @@ impl Crash {
             )?;
         }
         for (place, finding) in (explored.findings.len()..).zip(&explored.of_runs) {
-            let folder = results::folder_of(dir.path(), place).join(saved::TRIAL);
-            finding.run.save(&folder)?;
+            let folder = results::folder_of(dir.path(), place);
+            std::fs::create_dir_all(&folder)?;
+            if let Some(run) = &finding.run {
+                run.save(&folder.join(saved::TRIAL))?;
+            }
         }
         let context = results::Context {
             plan,

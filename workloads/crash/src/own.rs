@@ -200,26 +200,11 @@ impl Workload for Own {
     }
 
     /// There are no further writes, because a user's writes need not be safe to repeat.
-    fn further_writes(&self) -> Vec<Invocation> {
-        Vec::new()
-    }
-
     fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
         if promise == Durability::Opens {
             return Ok(None);
         }
         self.violation(past, recovered, promise)
-    }
-
-    /// Accepts any results, because two results of a user's workload may differ and still mean the same. The store only
-    /// has to open again.
-    fn check_again(
-        &self,
-        _recovered: &Observed,
-        _again: &Observed,
-        _promise: Durability,
-    ) -> Option<Violation> {
-        None
     }
 
     /// Only the final reads see a recovered state, so the rule must object to a change of those.

@@ -16,7 +16,7 @@ use super::barrier::Barrier;
 use super::injection::Injection;
 use super::recording::{LIMIT, Load, Recording};
 use super::store::{CLIENTS, REFUSED, Store, Unusable};
-use super::subject::{Rerun, with_quote};
+use super::subject::{Rerun, failed_check, with_quote};
 use super::timeline::Timeline;
 use super::workload::{Observed, Past, Step};
 
@@ -138,6 +138,7 @@ pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -
         load.failure.get_or_insert(failure.to_owned());
     }
     store.cluster.kill()?;
+    load.assertion = failed_check(&store.cluster, store.system);
     Recording::new(store.cluster.take_traces(), dirs, load)
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use checker::history::Value;
 use nemesis::disk::{Image, Trace};
-use ordeal_model::Invocation;
+use ordeal_model::{Finding, Invocation};
 
 use super::workload::{Past, Violation};
 
@@ -62,6 +62,8 @@ pub(super) struct Load {
     pub(super) timed_out: bool,
     /// What the store served wrongly after a restart or a disk error. Its files may still be intact.
     pub(super) violation: Option<Violation>,
+    /// The first failed check that the store has logged, with its line.
+    pub(super) assertion: Option<(Finding, String)>,
     /// What else was not tested.
     pub(super) notes: Vec<String>,
 }

@@ -302,7 +302,7 @@ impl Summary {
             cause: it.sentence.clone(),
             seconds: it.after.as_secs_f64(),
             folder: folder_of(context.dir, place),
-            trial: Some(folder_of(context.dir, place).join(TRIAL)),
+            trial: (it.run.as_ref()).map(|_| folder_of(context.dir, place).join(TRIAL)),
             ..FindingResult::default()
         };
         let mut findings = Vec::from_iter(explored.findings.iter().enumerate().map(finding));

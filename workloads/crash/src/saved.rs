@@ -43,6 +43,9 @@ pub(super) struct Source {
     /// The workload, unless the load was that of a single store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) workload: Option<SavedWorkload>,
+    /// The value of `--consistency`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) consistency: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) commands: Option<Commands>,
 }
@@ -64,6 +67,7 @@ impl From<Commands> for Source {
             bug: None,
             nodes: 1,
             workload: None,
+            consistency: None,
             commands: Some(commands),
         }
     }

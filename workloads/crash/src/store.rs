@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use checker::history::Value;
 use nemesis::backend::lab::LabHandle;
-use nemesis::disk::Trace;
+use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::embedded_host::{NOT_RUNNING, RESET};
 use ordeal_cluster::{Boot, Client, Exerciser, Restartable, act};
@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
 use super::recording::{CrashState, LIMIT};
-use super::subject::with_quote;
+use super::subject::{logged_assertion, with_quote};
 use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
 
 /// The shortest and the longest pause between two attempts.
@@ -48,6 +48,19 @@ pub(super) struct Recovery {
     pub(super) first: Result<Observed, Unusable>,
     /// The results of the reads after further writes, a kill and another start.
     pub(super) again: Result<Observed, Unusable>,
+    pub(super) further: FurtherWrites,
+    /// The first failed check that the store has logged.
+    pub(super) assertion: Option<Violation>,
+}
+
+/// What became of the writes that follow a recovery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum FurtherWrites {
+    Sent,
+    /// The store was running, and did not accept one.
+    Refused,
+    /// None was sent, because the store has no room for them even without a crash.
+    Omitted,
 }
 
 impl Recovery {
@@ -74,13 +87,17 @@ impl Recovery {
             Err(why) => return Ok(Some(unusable("does not open", why))),
         };
         let violation = workload.check(past, first, promise)?;
-        Ok(violation.or_else(|| match &self.again {
+        let further = match self.further {
+            FurtherWrites::Omitted => Vec::new(),
+            _ => workload.further_writes(),
+        };
+        let violation = violation.or_else(|| match &self.again {
             Err(why) => Some(unusable(
                 "opens, but not for further writes, a kill and another start",
                 why,
             )),
             Ok(again) => workload
-                .check_again(first, again, promise)
+                .check_again(past, (first, again), &further, promise)
                 .map(|violation| Violation {
                     text: format!(
                         "the store recovers, but after further writes and a kill, {}",
@@ -89,7 +106,8 @@ impl Recovery {
                     is_delayed: true,
                     ..violation
                 }),
-        }))
+        });
+        Ok(violation.or_else(|| self.assertion.clone()))
     }
 }
 
@@ -172,11 +190,11 @@ impl<'a> Store<'a> {
     }
 
     /// Starts the store on `state` and reads it; then writes, kills it, starts it and reads it again. Each start may take
-    /// `limit`.
+    /// `limit`. A store that `is_full` gets no writes.
     pub(super) fn recover(
         &mut self,
         state: &CrashState<'_>,
-        reads: &[Read],
+        (reads, is_full): (&[Read], bool),
         limit: Duration,
         start: Boot,
     ) -> Result<Recovery> {
@@ -188,19 +206,67 @@ impl<'a> Store<'a> {
         }
         let first = self.open(reads, limit);
         let deadline = Instant::now() + limit;
-        let writes = self.workload.further_writes();
+        let writes = if is_full {
+            Vec::new()
+        } else {
+            self.workload.further_writes()
+        };
         let written = first.clone().and_then(|_| {
             writes
                 .iter()
                 .try_for_each(|write| self.send(Request::Idempotent(write), deadline).map(drop))
         });
+        let further = match (&first, &written) {
+            _ if is_full => FurtherWrites::Omitted,
+            (Ok(_), Err(why)) if !why.has_exited => FurtherWrites::Refused,
+            _ => FurtherWrites::Sent,
+        };
         self.kill(start, written.as_ref().err(), limit)?;
         let again = match written {
             Ok(()) => self.cluster.start().map(|()| self.open(reads, limit))?,
             Err(unusable) => Err(unusable),
         };
         self.kill(start, again.as_ref().err(), limit)?;
-        Ok(Recovery { first, again })
+        let assertion = logged_assertion(&self.cluster, self.system);
+        // A fork server would keep this log for the next state.
+        self.is_parked &= assertion.is_none();
+        Ok(Recovery {
+            first,
+            again,
+            further,
+            assertion,
+        })
+    }
+
+    /// The control of a refusal: whether a new store, without any crash, fails to take the further writes together with
+    /// twice the writes of `state`. The margin covers limits that depend on the layout of the files.
+    pub(super) fn lacks_room(&mut self, state: &CrashState<'_>, empty: &[Image]) -> Result<bool> {
+        let copies = state.past.writes.iter().map(|write| {
+            let key = if write.key.is_empty() {
+                String::new()
+            } else {
+                format!("{}x", write.key)
+            };
+            Invocation::new(write.f, key, write.value.clone())
+        });
+        let mut writes = [&self.workload.further_writes(), state.past.writes].concat();
+        writes.extend(copies);
+        self.is_parked = false;
+        self.cluster.discard_lab()?;
+        self.cluster
+            .start_on(self.handle, state.dirs, empty, Boot::First, None)?;
+        self.start_in_turn()?;
+        let within = self.system.ready_within();
+        self.runtime.block_on(self.cluster.run_after_start(within))?;
+        let is_refused = self.set_up(within).is_ok()
+            && writes.iter().any(|write| {
+                let deadline = Instant::now() + state.generous_limit();
+                self.send(Request::Idempotent(write), deadline).is_err()
+            });
+        let is_running = self.cluster.exit().is_none();
+        self.cluster.kill()?;
+        self.cluster.discard_lab()?;
+        Ok(is_refused && is_running)
     }
 
     /// Starts the store on `state` and returns its calls until it has been read. `None` if it does not open.

@@ -11,7 +11,7 @@ use nemesis::backend::lab::LabHandle;
 use nemesis::disk::{Image, Rules, Trace};
 use ordeal_cluster::Restartable;
 use ordeal_judge::{ExitLog, failed_check_in};
-use ordeal_model::{Durability, KnownBug, RunDir, System};
+use ordeal_model::{Durability, Finding, KnownBug, RunDir, System};
 use parking_lot::Mutex;
 
 use super::injection::Injection;
@@ -131,14 +131,15 @@ pub(super) fn with_quote(how: String, log: &Path) -> String {
 }
 
 /// The first failed check that a node of `cluster` has logged, as the judge finds it in any run.
+pub(super) fn failed_check(cluster: &Restartable, system: &System) -> Option<(Finding, String)> {
+    let mut logs = cluster.specs.iter().map(|it| &it.log);
+    logs.find_map(|log| failed_check_in(log, &system.fatal_log))
+}
+
 pub(super) fn logged_assertion(cluster: &Restartable, system: &System) -> Option<Violation> {
-    cluster.specs.iter().find_map(|spec| {
-        let (finding, line) = failed_check_in(&spec.log, &system.fatal_log)?;
-        Some(Violation::of_assertion(
-            &finding,
-            format!("the store logs \"{}\"", line.trim()),
-        ))
-    })
+    let (finding, line) = failed_check(cluster, system)?;
+    let text = format!("the store logs \"{}\"", line.trim());
+    Some(Violation::of_assertion(&finding, text))
 }
 
 /// A result, or an error of the harness. Other threads wait while one computes it.

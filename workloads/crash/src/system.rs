@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use nemesis::backend::lab::{LabHandle, MAX_NODES, Net};
-use nemesis::disk::Trace;
+use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::{Binary, Boot, Exerciser, LabSpec, Restartable, StartPlan};
 use ordeal_model::{AnyWorkload, DriverKind, Durability, EXERCISE, OwnWorkload, RunDir, System, SystemFiles};
@@ -23,10 +23,10 @@ use super::own::Own;
 use super::record::{Size, record, record_with};
 use super::recording::{CrashState, Recording};
 use super::saved::{SavedWorkload, Source};
-use super::store::{Recovery, Store};
+use super::store::{FurtherWrites, Recovery, Store};
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
 use super::timeline::Timeline;
-use super::workload::{Past, Violation, Workload};
+use super::workload::{Past, Read, Violation, Workload};
 
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,7 +55,25 @@ pub(super) struct SystemSubject {
     /// How the store is started, except to confirm a failure.
     start: OnceLock<Boot>,
     hangs: AtomicBool,
+    /// The disks before the store's first start.
+    empty: OnceLock<Vec<Image>>,
+    room: Mutex<Room>,
     doubt: Mutex<Option<String>>,
+}
+
+/// What the controls have shown about the store's capacity, in writes of the load.
+#[derive(Default)]
+struct Room {
+    /// It takes further writes after this many.
+    enough_until: Option<usize>,
+    /// It may be full after this many.
+    full_from: Option<usize>,
+}
+
+impl Room {
+    fn is_full(&self, writes: usize) -> bool {
+        self.full_from.is_some_and(|from| writes >= from)
+    }
 }
 
 /// Why the states of `system` cannot be explored, if they cannot.
@@ -83,6 +101,8 @@ pub(super) fn find(args: &CrashArgs, typed: &str) -> Result<System> {
     let mut system = System::find(typed)?;
     system.require_command()?;
     system.defaults.disk = args.disk.unwrap_or(system.defaults.disk);
+    system.defaults.recovery = args.recovery.or(system.defaults.recovery);
+    system.defaults.consistency = args.consistency.clone().or(system.defaults.consistency);
     system.scope.except.extend_from_slice(&args.except);
     let outage = FaultKind::Kill { target: Target::All }.into();
     if let Some(rule) = exclusions(&system.scope.except, &system, MAX_NODES, &[])?.rule(&outage) {
@@ -207,6 +227,7 @@ impl SystemSubject {
                 bug,
                 nodes,
                 workload: own,
+                consistency: args.consistency.clone(),
                 commands: None,
             },
             actions: Vec::from_iter(
@@ -225,6 +246,8 @@ impl SystemSubject {
             distinct: Mutex::default(),
             start: OnceLock::new(),
             hangs: AtomicBool::new(false),
+            empty: OnceLock::new(),
+            room: Mutex::default(),
             doubt: Mutex::default(),
         })
     }
@@ -359,22 +382,25 @@ struct StoreTester<'a> {
 
 impl StoreTester<'_> {
     fn recover(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Arc<Recovery>> {
-        let (subject, store) = (self.subject, &mut self.store);
+        let subject = self.subject;
         let reads = &subject.workload.reads(state.past)?;
         subject.cache.get(&state.data, reads, attempt, || {
             if subject.skips_creation() && state.past.writes.is_empty() {
                 // The calibration's empty store may wait to be bootstrapped, which is not a hang.
-                return store
-                    .recover(state, reads, state.limit(), Boot::Restart)
-                    .map(Arc::new);
+                let recovery = self
+                    .store
+                    .recover(state, (reads, false), state.limit(), Boot::Restart);
+                return recovery.map(Arc::new);
             }
             let start = subject.start.get().filter(|_| attempt == Attempt::Cached);
-            let quick = start.map(|start| store.recover(state, reads, state.limit(), *start));
+            let quick = start.map(|start| self.recover_once(state, reads, state.limit(), *start));
             let recovery = Arc::new(match quick.transpose()? {
                 Some(recovery) if !recovery.timed_out() || subject.hangs.load(Relaxed) => recovery,
                 _ => {
-                    let limit = state.generous_limit().max(default_recovery_limit(store.system));
-                    store.recover(state, reads, limit, Boot::Restart)?
+                    let limit = state
+                        .generous_limit()
+                        .max(default_recovery_limit(&subject.system));
+                    self.recover_once(state, reads, limit, Boot::Restart)?
                 }
             });
             subject.hangs.fetch_or(recovery.timed_out(), Relaxed);
@@ -384,13 +410,46 @@ impl StoreTester<'_> {
         })
     }
 
+    /// If the store refuses the further writes, and a control shows that it may be full, it is started again without them.
+    fn recover_once(
+        &mut self,
+        state: &CrashState<'_>,
+        reads: &[Read],
+        limit: Duration,
+        start: Boot,
+    ) -> Result<Recovery> {
+        let is_full = self.subject.room.lock().is_full(state.past.writes.len());
+        let recovery = self.store.recover(state, (reads, is_full), limit, start)?;
+        if recovery.further == FurtherWrites::Refused && self.may_be_full(state)? {
+            return self.store.recover(state, (reads, true), limit, start);
+        }
+        Ok(recovery)
+    }
+
+    fn may_be_full(&mut self, state: &CrashState<'_>) -> Result<bool> {
+        let (writes, mut room) = (state.past.writes.len(), self.subject.room.lock());
+        if !room.is_full(writes) && room.enough_until < Some(writes) {
+            // A finding's folder does not have the first disks.
+            let emptied = || state.data.iter().map(Image::emptied).collect();
+            if self
+                .store
+                .lacks_room(state, self.subject.empty.get_or_init(emptied))?
+            {
+                room.full_from = Some(writes);
+            } else {
+                room.enough_until = Some(writes);
+            }
+        }
+        Ok(room.is_full(writes))
+    }
+
     /// Whether forking gives the same recovery from `state` as a fresh process.
     fn forks_faithfully(&mut self, state: &CrashState<'_>) -> Result<bool> {
         let (fresh, reads) = (
             self.recover(state, Attempt::Cached)?,
             self.subject.workload.reads(state.past)?,
         );
-        Ok(self.store.recover(state, &reads, state.limit(), Boot::Forked)? == *fresh)
+        Ok(self.recover_once(state, &reads, state.limit(), Boot::Forked)? == *fresh)
     }
 
     /// How the store differs on a copy of `state` from what it was on the original.
@@ -470,9 +529,11 @@ impl Tester for StoreTester<'_> {
                 ..state
             }
         }));
+        let first = timeline.state(&timeline.at(0), &[], 0);
+        self.subject.empty.get_or_init(|| first.data.clone());
         states.push(CrashState {
             past: Past::default(),
-            ..timeline.state(&timeline.at(0), &[], 0)
+            ..first
         });
         for state in states.iter().cycle().skip(worker).take(states.len()) {
             if self.difference(state, Attempt::Cached)?.is_some()

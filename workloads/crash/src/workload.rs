@@ -44,7 +44,7 @@ pub(super) type Read = (&'static str, String, Value);
 pub(super) type Observed = Vec<(Read, Value)>;
 
 /// How a store broke its promise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Symptom {
     /// It exits, hangs or returns errors.
@@ -71,7 +71,7 @@ impl Symptom {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Violation {
     pub(super) symptom: Symptom,
     /// What the store did, as a clause.
@@ -124,7 +124,7 @@ impl Violation {
 }
 
 /// How the command of `--check` failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct CheckFailure {
     pub(super) status: String,
     /// Its error message.
@@ -158,14 +158,24 @@ pub(super) trait Workload: Send + Sync {
     fn reads(&self, past: Past<'_>) -> Result<Vec<Read>>;
 
     /// The operations that follow a recovery. Each may be sent more than once.
-    fn further_writes(&self) -> Vec<Invocation>;
+    fn further_writes(&self) -> Vec<Invocation> {
+        Vec::new()
+    }
 
     /// Checks what a store recovered after `past`.
     fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>>;
 
-    /// Checks the second recovery. The store first held `recovered`, then acknowledged the further writes, was killed,
-    /// and now holds `again`.
-    fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation>;
+    /// Checks the second recovery after `past`. The store first held `recovered`, then acknowledged the `further` writes,
+    /// was killed, and now holds `again`. By default it only has to open again.
+    fn check_again(
+        &self,
+        _past: Past<'_>,
+        (_recovered, _again): (&Observed, &Observed),
+        _further: &[Invocation],
+        _promise: Durability,
+    ) -> Option<Violation> {
+        None
+    }
 
     /// Why the checks may be unable to fail, given that they accept what an intact store held after `past`.
     fn doubt(&self, _past: Past<'_>, _found: &Observed) -> Result<Option<String>> {

@@ -136,7 +136,7 @@ impl<'a> ClusterExplorer<'a> {
                 found.push(RunFinding {
                     finding: finding.clone(),
                     sentence: format!("{occasion}: {what}"),
-                    run: folder.clone(),
+                    run: Some(folder.clone()),
                     after: self.plan.started.elapsed(),
                 });
             }

@@ -46,7 +46,8 @@ pub const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
 /// How long `system` may take to recover, unless `--recovery` says otherwise.
 pub fn default_recovery_limit(system: &System) -> Duration {
-    RECOVERY_LIMIT.max(system.ready_within())
+    let own = system.defaults.recovery.and_then(|range| range.max);
+    own.unwrap_or(RECOVERY_LIMIT.max(system.ready_within()))
 }
 
 /// A run that has been checked against its system file. It dereferences to its spec.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ordeal_crash::{Coverage, Crash, FindingResult, Summary};
 use ordeal_model::search::prevents_pass;
 use ordeal_model::{Assessment, Demands, DoubtKind, Grade, Review, folders, owned};
-use ordeal_runner::{Flag, RunSpec, default_recovery_limit};
+use ordeal_runner::{Flag, RunSpec};
 use serde::Serialize;
 
 use super::args::HuntArgs;
@@ -17,7 +17,7 @@ use crate::campaign::{Finished, Job, bound};
 const SHARE: u32 = 5;
 /// The longest that one turn counts.
 const LONGEST: Duration = Duration::from_secs(60);
-/// The shortest turn of a single store, and of a cluster, whose recording takes longer.
+/// The shortest turn without trials, and with them.
 const SHORTEST: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(20)];
 /// A turn must have time for this many starts of the store. Its recording alone takes about half of them.
 const STARTS: u32 = 6;
@@ -53,13 +53,60 @@ pub(super) struct CrashStage {
 /// The turns that a hunt may run.
 #[derive(Debug)]
 pub(super) struct Planned {
-    arguments: Vec<String>,
+    /// The workloads, which take turns.
+    loads: Vec<Load>,
     seed: u64,
     /// The hunt's budget.
     budget: Duration,
     /// How long a turn may wait for the store to recover from one state.
     recovery_limit: Duration,
     pub(super) is_cluster: bool,
+}
+
+/// One way to record the store.
+#[derive(Debug)]
+struct Load {
+    arguments: Vec<String>,
+    /// Whether its states get trials, which need a longer turn than those of a single store's own load.
+    has_trials: bool,
+}
+
+impl Load {
+    fn new(arguments: Vec<String>) -> Result<Self, String> {
+        let crash = Crash::parse(&arguments).map_err(|error| format!("{error:#}"))?;
+        Ok(Self {
+            arguments,
+            has_trials: crash.has_situations(),
+        })
+    }
+
+    fn shortest(&self) -> Duration {
+        SHORTEST[usize::from(self.has_trials)]
+    }
+}
+
+/// Why the flags or the place of the nodes rule out crash states, if they do.
+fn obstacle(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Option<&'static str> {
+    let config = &space.config;
+    let reasons = [
+        (args.runs.is_some(), "--runs counts only runs"),
+        (!typed.omits(Flag::Nemesis), "--nemesis names the faults"),
+        (!typed.param.is_empty(), "they take no --param"),
+        (typed.simulate, "they do not work with --simulate"),
+        (
+            typed.except.iter().any(|name| name == "power-failure"),
+            "--except has power-failure",
+        ),
+        (
+            !config.is_in_lab() || config.is_on_loopback(),
+            "the nodes are not in the lab",
+        ),
+        (
+            !space.sizes[0].survives_outage(),
+            "the store need not survive a kill of all nodes",
+        ),
+    ];
+    reasons.into_iter().find(|it| it.0).map(|it| it.1)
 }
 
 /// What the hunt knows when it considers a turn.
@@ -87,19 +134,12 @@ struct Turn {
 }
 
 impl Planned {
-    /// Returns `None` if the system does not support `crash`, or the user's flags exclude it.
-    pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Option<Self> {
+    /// Fails with the reason why this hunt has no crash states.
+    pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Result<Self, String> {
+        if let Some(why) = obstacle(args, typed, space) {
+            return Err(why.to_owned());
+        }
         let (config, is_cluster) = (&space.config, space.config.nodes > 1);
-        let is_narrowed = args.runs.is_some()
-            || !typed.omits(Flag::Nemesis)
-            || !typed.omits(Flag::Workload)
-            || !typed.param.is_empty()
-            || typed.simulate
-            // A turn would take a store that needs this longer limit for one that hangs.
-            || config.least_recovery_limit() > default_recovery_limit(&config.system)
-            || is_cluster && typed.consistency.is_some()
-            || typed.except.iter().any(|name| name == "power-failure");
-        let is_possible = config.is_in_lab() && !config.is_on_loopback() && space.sizes[0].survives_outage();
         // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
         let flags = [
             "crash".to_owned(),
@@ -110,23 +150,57 @@ impl Planned {
         let flags = (flags.into_iter())
             .chain((!args.keep_going).then(|| "--stop-on-first".to_owned()))
             .chain(typed.except.iter().map(|name| format!("--except={name}")))
+            .chain(typed.recovery.map(|range| format!("--recovery={range}")))
+            .chain(
+                typed
+                    .consistency
+                    .iter()
+                    .map(|name| format!("--consistency={name}")),
+            )
             .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
             .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")));
-        let planned = Self {
-            arguments: flags.collect(),
+        let flags = Vec::from_iter(flags);
+        // The default of `crash` comes first, since it sends each of the basic operations.
+        let default = typed.omits(Flag::Workload).then(Vec::new);
+        let named = (space.workloads.iter())
+            .filter(|it| default.is_none() || !is_cluster || it.workload != config.workload)
+            .map(|it| vec![format!("--workload={}", it.workload.name())]);
+        let fitting = |more: Vec<String>| {
+            let load = Load::new([flags.clone(), more].concat())?;
+            if is_cluster && !load.has_trials {
+                Err("the nodes cannot be recorded as a cluster; try `workloads crash`".to_owned())
+            } else if args.budget() / SHARE < load.shortest() {
+                Err(format!(
+                    "they need a budget of {}",
+                    nemesis::Span(load.shortest() * SHARE)
+                ))
+            } else {
+                Ok(load)
+            }
+        };
+        let all = Vec::from_iter(default.clone().into_iter().chain(named).map(fitting));
+        if let Some(Err(why)) = all.first().filter(|_| all.iter().all(Result::is_err)) {
+            return Err(why.clone());
+        }
+        Ok(Self {
+            loads: all.into_iter().flatten().collect(),
             seed: args.seed,
             budget: args.budget(),
-            recovery_limit: default_recovery_limit(&config.system),
+            recovery_limit: config.least_recovery_limit(),
             is_cluster,
-        };
-        let is_supported =
-            || Crash::parse(&planned.arguments).is_ok_and(|it| it.has_situations() == is_cluster);
-        (is_possible && !is_narrowed && planned.budget / SHARE >= planned.shortest() && is_supported())
-            .then_some(planned)
+        })
     }
 
-    fn shortest(&self) -> Duration {
-        SHORTEST[usize::from(self.is_cluster)]
+    /// The load of the next turn. That of a single store is continued until its required states are checked, and has
+    /// no second turn after that.
+    fn next_load(&self, turns: &[Turn]) -> Option<&Load> {
+        let mut place = 0;
+        for turn in turns {
+            let has_trials = !turn.summary.by_situation.is_empty();
+            place += usize::from(has_trials || !turn.has_doubt(DoubtKind::OutOfTime));
+        }
+        let load = self.loads.get(place % self.loads.len().max(1))?;
+        (self.is_cluster || place < self.loads.len()).then_some(load)
     }
 
     /// How much of the share the next turn takes. The share is divided into equal turns.
@@ -141,10 +215,6 @@ impl Planned {
         let used = used(out);
         let delay = self.portion(used) * u32::from(self.is_cluster) * 3 / 2;
         elapsed >= used * SHARE + delay
-            && (self.is_cluster
-                || turns(out)
-                    .last()
-                    .is_none_or(|it| it.has_doubt(DoubtKind::OutOfTime)))
     }
 
     /// Returns the job of the next turn, or `None` if the share or the budget has too little time for it.
@@ -156,17 +226,18 @@ impl Planned {
         let budget = (portion * now.stretch()).min(left * 2 / 3);
         let (starts, turns) = (budget.div_duration_f64(now.startup) as u32, turns(out));
         let within = (left * 9 / 10).min(budget * OVERRUN);
-        let mut arguments = self.arguments.clone();
+        let load = self.next_load(&turns)?;
+        let mut arguments = load.arguments.clone();
         arguments.extend([
             format!("--seed={}", self.seed.wrapping_add(turns.len() as u64)),
             format!("--budget={}s", budget.as_secs()),
             format!("--within={}s", within.as_secs()),
         ]);
         arguments.extend(turns.last().map(|it| format!("--after={}", it.folder.display())));
-        if !self.is_cluster && starts < FEW_WRITES.1 {
+        if !load.has_trials && starts < FEW_WRITES.1 {
             arguments.push(format!("--writes={}", starts.max(FEW_WRITES.0)));
         }
-        (budget >= self.shortest() && starts >= STARTS).then(|| Job {
+        (budget >= load.shortest() && starts >= STARTS).then(|| Job {
             label: format!("{:38}", "crash states"),
             arguments,
             // A cancelled turn loses all its work, which by then costs more than the wait for its end.

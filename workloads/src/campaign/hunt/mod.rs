@@ -74,7 +74,8 @@ const WHOLE_RUNS: usize = 5;
 pub(crate) struct Hunt {
     args: HuntArgs,
     space: Space,
-    crash: Option<crash::Planned>,
+    /// The turns of crash states, or why there are none.
+    crash: Result<crash::Planned, String>,
     /// With `--on kubernetes`, the pods that search instead of this process.
     pods: Option<Pods>,
 }
@@ -84,7 +85,7 @@ impl Hunt {
     pub(crate) fn new(args: HuntArgs, typed: &RunSpec, pods: Option<Pods>) -> Result<Self> {
         let mut space = Space::new(typed, &args)?;
         let crash = crash::Planned::new(&args, typed, &space);
-        space.has_crash_states = crash.as_ref().is_some_and(|it| it.is_cluster);
+        space.has_crash_states = crash.as_ref().is_ok_and(|it| it.is_cluster);
         Ok(Self {
             crash,
             args,
@@ -271,7 +272,7 @@ struct RunningHunt<'a> {
     width: usize,
     /// `None` if no further turn of the crash states may start.
     crash: Option<&'a crash::Planned>,
-    /// The result of a turn that had no verdict, if that prevents a pass.
+    /// The result of the last turn, if it had no verdict.
     failed_turn: Option<CrashStage>,
     /// Whether this invocation of `hunt` has already tried to choose its first job.
     has_started: bool,
@@ -328,13 +329,13 @@ impl<'a> RunningHunt<'a> {
         }
     }
 
-    /// Drops the crash states if this machine cannot simulate disks.
+    /// Says why there are no crash states, if there are none.
     fn plan_crash_stage(&mut self) {
         CrashStage::tidy(self.out);
-        self.crash = self.hunt.crash.as_ref();
-        if let Some(why) = self.crash.and_then(|_| fuse_error()) {
-            nemesis::say!("  crash states: skipped ({why})");
-            self.crash = None;
+        let planned = self.hunt.crash.as_ref().map_err(String::clone);
+        match planned.and_then(|it| fuse_error().map_or(Ok(it), |why| Err(why.to_string()))) {
+            Ok(planned) => self.crash = Some(planned),
+            Err(why) => nemesis::say!("  crash states: skipped ({why})"),
         }
     }
 
@@ -376,7 +377,11 @@ impl<'a> RunningHunt<'a> {
     }
 
     fn summary(&self) -> Summary<'_> {
-        let crash = self.failed_turn.clone().or_else(|| CrashStage::read(self.out));
+        let crash = CrashStage::read(self.out);
+        let has_failed = crash
+            .as_ref()
+            .is_some_and(|it| it.assessment.grade() == Grade::Fail);
+        let crash = self.failed_turn.clone().filter(|_| !has_failed).or(crash);
         Summary::of(
             self.hunt,
             self.journal.entries(),
@@ -604,13 +609,11 @@ impl RunningHunt<'_> {
             // A guest's startup is measured in simulated time.
             start_limit: (is_untried && config.simulation.is_none())
                 .then(|| pace.startup * START_FACTOR + START_MARGIN),
-            // A guest has its own clock, and `exercise` its own check of recovery.
-            stop: deadline.map(
-                match config.simulation.is_some() || config.workload == AnyWorkload::Exercise {
-                    true => Stop::Deadline,
-                    false => Stop::Load,
-                },
-            ),
+            // A guest has its own clock.
+            stop: deadline.map(match config.simulation {
+                Some(_) => Stop::Deadline,
+                None => Stop::Load,
+            }),
             ..Job::default()
         };
         Ok((job, Pending::Run(Box::new((experiment, config)), Instant::now())))
@@ -646,6 +649,7 @@ impl RunningHunt<'_> {
         let stage = CrashStage::read(self.out).filter(|_| CrashStage::turn_count(self.out) > earlier);
         match stage {
             Some(stage) => {
+                self.failed_turn = None;
                 nemesis::say!("  crash states: {}", stage.line());
                 if stage.assessment.grade() == Grade::Fail {
                     nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
@@ -654,9 +658,9 @@ impl RunningHunt<'_> {
             None => {
                 let failed = CrashStage::failed(self.out, &ran.last_words);
                 nemesis::say!("  crash states: {}", failed.line());
-                // For a cluster, this is like one run without a verdict among many.
-                let is_required = self.crash.take().is_some_and(|it| !it.is_cluster);
-                self.failed_turn = is_required.then_some(failed);
+                // A cluster gets a second attempt, since any of its nodes may have been starved.
+                let is_second = self.failed_turn.replace(failed).is_some();
+                self.crash.take_if(|it| is_second || !it.is_cluster);
             }
         }
         CrashStage::tidy(self.out);

@@ -443,7 +443,7 @@ fn crash_turn(hunt: &Hunt, out: &Path, elapsed: u64, width: usize, startup: u64)
         width,
         startup,
     };
-    let planned = hunt.crash.as_ref().filter(|it| it.is_due(out, elapsed))?;
+    let planned = hunt.crash.as_ref().ok().filter(|it| it.is_due(out, elapsed))?;
     Some(planned.job(out, now)?.arguments.join(" "))
 }
 

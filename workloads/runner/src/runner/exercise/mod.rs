@@ -24,6 +24,7 @@ use ordeal_judge::Note;
 use ordeal_model::{Script, write_whole};
 
 use super::clients::workers::Workers;
+use super::recording::time_left;
 use super::{Recording, Run};
 use live::LiveTestbed;
 use options::Options;
@@ -37,7 +38,11 @@ impl Run<'_> {
         let testbed = LiveTestbed::new(self, workers, recording)?;
         let (exerciser, members) = (testbed.exerciser.clone(), self.cluster.serving());
         let nodes = members.iter().map(|it| it.id.to_string()).collect();
-        let mut session = Exerciser::new(testbed, Options::new(config, &exerciser.table, nodes));
+        let options = Options {
+            deadline: time_left().map(|left| testbed.now() + left),
+            ..Options::new(config, &exerciser.table, nodes)
+        };
+        let mut session = Exerciser::new(testbed, options);
         let script = config.script.as_deref().map(Script::read).transpose()?;
         let mut sequences = exerciser.sequences(&members[0], config.seed).await?;
         let mut stop = recording.stop.subscribe();
@@ -55,8 +60,14 @@ impl Run<'_> {
             _ = signals.first() => Ok(()),
         };
         let Exerciser {
-            mut testbed, doubts, ..
+            mut testbed,
+            doubts,
+            is_late,
+            ..
         } = session;
+        if is_late {
+            recording.note_deadline();
+        }
         testbed.notice_exits().await?;
         for why in result.err().map(|it| format!("{it:#}")).into_iter().chain(doubts) {
             Note::Incomplete { why }.record(recorder, "incomplete");

@@ -34,6 +34,8 @@ pub(super) struct Options {
     pub(super) time_limit: Duration,
     /// The time limit that applies instead of `time_limit` until every fault has had a round.
     pub(super) longest_load: Duration,
+    /// When the campaign's budget ends. No further round of the search begins then, but one that has begun is finished.
+    pub(super) deadline: Option<Duration>,
     pub(super) ops: Option<u64>,
     pub(super) settle: Duration,
     /// Whether the system file sets `settle`.
@@ -72,6 +74,7 @@ impl Options {
             is_script: config.script.is_some(),
             time_limit: config.time_limit,
             longest_load: config.longest_load(),
+            deadline: None,
             ops: config.ops,
             settle: table.settle.map_or(usual_settle, |it| it.0),
             has_settle: table.settle.is_some(),

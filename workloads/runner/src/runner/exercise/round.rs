@@ -43,6 +43,8 @@ pub(super) struct Exerciser<T> {
     pub(super) keys: (usize, usize),
     /// How many probes this round has sent. Their keys are numbered after those of the markers.
     pub(super) probes: usize,
+    /// Whether the deadline has ended the search.
+    pub(super) is_late: bool,
     /// Whether the store has been seen to apply a request after responding to it, that is, whether the writer's dump
     /// has ever kept changing after the last response.
     applies_late: bool,
@@ -73,6 +75,7 @@ impl<T: Testbed> Exerciser<T> {
             injected: Vec::new(),
             keys: (0, 0),
             probes: 0,
+            is_late: false,
             applies_late: false,
         }
     }

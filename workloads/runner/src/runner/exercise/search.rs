@@ -51,6 +51,10 @@ impl<T: Testbed> Exerciser<T> {
             if is_over && sent > 0 || is_spoilt || !self.ledger.unstable.is_empty() {
                 break;
             }
+            self.is_late = options.deadline.is_some_and(|it| self.testbed.now() > it);
+            if self.is_late {
+                break;
+            }
             let round = self.draw_round(generator, count, (pass, turn));
             sent += round.sequences.iter().map(|it| it.len() as u64).sum::<u64>();
             self.play(&round, Duration::ZERO).await?;

@@ -40,7 +40,10 @@ impl Progress {
 impl<T: Testbed> Exerciser<T> {
     pub(super) async fn shrink(&mut self) -> Result<()> {
         let has_known = !self.options.known.is_empty();
-        let deadline = self.testbed.now() + if has_known { SHRINKING_KNOWN } else { SHRINKING };
+        let deadline = match has_known {
+            true => self.testbed.now() + SHRINKING_KNOWN,
+            false => (self.testbed.now() + SHRINKING).min(self.options.deadline.unwrap_or(Duration::MAX)),
+        };
         let mut progress = Progress::default();
         loop {
             self.control_unowned_fields().await?;

@@ -38,6 +38,13 @@ pub const DEADLINE: &str = "ORDEAL_DEADLINE";
 const ALL_FAILED: &str = "all nodes failed before a response";
 const BUDGET_ENDED: &str = "the budget ended";
 
+/// The time until the budget of the campaign that started this run ends.
+pub(super) fn time_left() -> Option<Duration> {
+    let millis = std::env::var(DEADLINE).ok()?.parse().ok()?;
+    let deadline = SystemTime::UNIX_EPOCH + Duration::from_millis(millis);
+    Some(deadline.duration_since(SystemTime::now()).unwrap_or_default())
+}
+
 /// The history being written, and everything that may end the load early.
 pub(super) struct Recording {
     pub(super) recorder: Arc<Recorder>,
@@ -73,16 +80,20 @@ impl Recording {
 
     /// Ends the load when the budget of the campaign that started this run ends, and then waits for ever.
     pub(super) async fn end_at_deadline(&self) -> Infallible {
-        let millis = std::env::var(DEADLINE).ok().and_then(|it| it.parse().ok());
-        if let Some(deadline) = millis.map(|it| SystemTime::UNIX_EPOCH + Duration::from_millis(it)) {
-            tokio::time::sleep(deadline.duration_since(SystemTime::now()).unwrap_or_default()).await;
+        if let Some(left) = time_left() {
+            tokio::time::sleep(left).await;
             if !self.stop.send_replace(true) {
-                self.is_late.store(true, Ordering::Relaxed);
-                self.live
-                    .say("the budget has ended: stopping the load, and waiting for the store to recover");
+                self.note_deadline();
             }
         }
         std::future::pending().await
+    }
+
+    /// Notes that the deadline has ended the load.
+    pub(super) fn note_deadline(&self) {
+        self.is_late.store(true, Ordering::Relaxed);
+        self.live
+            .say("the budget has ended: stopping the load, and waiting for the store to recover");
     }
 
     /// Whether the deadline has ended the load.

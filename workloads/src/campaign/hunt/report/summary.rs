@@ -190,7 +190,7 @@ impl<'a> Summary<'a> {
             .collect();
         let mut untested = Vec::from_iter(lists.iter().filter_map(Row::shortfall));
         let reach = Vec::from_iter(lists.into_iter().chain(others));
-        untested.extend((hunt.crash.is_some() && crash.is_none()).then(|| "the crash states".to_owned()));
+        untested.extend((hunt.crash.is_ok() && crash.is_none()).then(|| "the crash states".to_owned()));
         if grade.is_pass() && !untested.is_empty() {
             sentence += &format!(". Not tested: {}", untested.join(", "));
         }
