@@ -49,6 +49,11 @@ pub enum Record {
 }
 
 impl Record {
+    /// A reason of [`Record::Ended`]. A correct store may exit for it, although it is not certainly the cause.
+    pub const FSYNCS_HELD: &str = "its fsyncs were held";
+    /// Another such reason.
+    pub const FILES_DAMAGED: &str = "its files were damaged";
+
     /// The message for an [allowed exit](Record::Ended).
     pub fn as_it_may(node: &NodeId, status: Option<EndStatus>, reason: &str) -> String {
         let how = status.map_or_else(String::new, |status| format!(" with {status}"));

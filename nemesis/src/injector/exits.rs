@@ -220,7 +220,7 @@ impl Nemesis {
             && (self.has_failing_disk(node) || self.repaired_disks.contains_key(node))
         {
             // Some systems exit by design when their disk stalls.
-            Some(("its fsyncs were held", false))
+            Some((Record::FSYNCS_HELD, false))
         } else if self.has_failing_disk(node) {
             Some(("a disk fault is active", true))
         } else if self.repaired_disks.contains_key(node) {
@@ -232,7 +232,7 @@ impl Nemesis {
         } else if self.lacks_dependency(node) && !broke {
             Some(("a dependency was unavailable", !may_have_panicked))
         } else if self.damaged.contains(node) {
-            Some(("its files were damaged", false))
+            Some((Record::FILES_DAMAGED, false))
         } else {
             None
         }

@@ -22,7 +22,7 @@ pub use exercise::{
 };
 pub use finding::{
     ANY, Blamed, Circumstances, Contrast, Contrasts, Control, Death, EARLIER_ERROR, EXPLAINED, Finding,
-    IncidentKind, KnownBug, PANICKED, Signature, Trigger, fault_kind, file_pattern, includes,
+    IncidentKind, KnownBug, PANICKED, Signature, Stall, Trigger, fault_kind, file_pattern, includes,
     is_runtime_abort, principal, unseen, unseen_in_run, validate, weaker, with_reasons_joined,
 };
 pub use generator::{

@@ -20,6 +20,9 @@ if state and bug.startswith("aborts-once:"):
         if starts.write("x") and starts.tell() == 25:
             starts.flush()
             os.abort()
+if state and bug == "complains":
+    print("FATAL: checksum mismatch in the index", flush=True)
+is_read_only = whole != text and bug == "read-only-after-tear"
 
 
 def compact() -> None:
@@ -39,6 +42,9 @@ class Handler(socketserver.StreamRequestHandler):
     def set(self, key: str, value: str) -> None:
         if bug == "dies-when-grown" and os.fstat(log).st_size > 300_000:
             os.abort()
+        if is_read_only or bug == "quota" and key not in state and len(state) >= 12:
+            self.wfile.write(b"-OOM no room\r\n")
+            return
         if bug == "busy" and committing.locked():
             self.wfile.write(b"-ERR database is locked\r\n")
             return

@@ -336,6 +336,43 @@ fn server_that_dies_in_the_load_or_in_one_recovery_does_not_pass() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn refusal_after_a_recovery_is_a_finding_only_if_a_new_store_has_room() {
+    for (bug, writes, code) in [("quota", 32, 0), ("read-only-after-tear", 4, 1)] {
+        let dir = folder();
+        let file = log_server(dir.path(), bug);
+        let text = fs::read_to_string(&file).unwrap();
+        let text = text
+            .replace("scope.except = ['torn-write']", "recovery = '1s..2s'")
+            .replace("'200' }]", "'200' }, { outcome = 'fail', body = 'no room' }]");
+        fs::write(&file, text).unwrap();
+        let line = format!("crash --system {file} --budget 10m --writes {writes}");
+        let line = if code == 0 {
+            line + " --enough 30"
+        } else {
+            line + " --stop-on-first"
+        };
+        let out = expect(dir.path(), &line, code);
+        assert!(out.contains("no room"), "{out}");
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn fatal_line_in_the_log_of_a_single_store_is_a_finding() {
+    let dir = folder();
+    let file = log_server(dir.path(), "complains");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, format!("fatal_log = ['^FATAL']\n{text}")).unwrap();
+    let line = format!("crash --system {file} --budget 10m --writes 2 --enough 5");
+    let out = expect(dir.path(), &line, 1);
+    assert!(
+        out.contains("checksum mismatch in the index") && out.contains("`assertion"),
+        "{out}"
+    );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn server_that_aborts_as_it_stops_passes_only_if_stops_are_excluded() {
     let dir = folder();
     let file = log_server(dir.path(), "aborts-as-it-stops");

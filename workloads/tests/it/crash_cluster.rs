@@ -85,6 +85,68 @@ fn cluster_that_never_syncs_loses_an_acknowledged_write() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn cluster_that_does_not_sync_one_operation_loses_it_in_a_trial_that_analyze_reads() {
+    let dir = folder();
+    let dir = dir.path();
+    let system = format!("{SYSTEM}\n[scenario.brief]\nsteps = [{{ await = 'write', count = 60 }}]\n");
+    // The command of a cas has three parts.
+    let unsynced_cas = (
+        "        os.fsync(file)\n",
+        "        if name != 'log' or not any(len(it[2] or []) == 3 for it in records):\n            os.fsync(file)\n",
+    );
+    let out = expect(
+        dir,
+        &format!("{} --scenario brief", crash(dir, &system, unsynced_cas)),
+        1,
+    );
+    assert!(out.contains("needs power-failure in log"), "{out}");
+    let results = results(dir);
+    expect(
+        dir,
+        &format!("analyze {}", results["findings"][0]["trial"].as_str().unwrap()),
+        1,
+    );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn node_that_dies_while_it_is_recorded_is_a_finding() {
+    let dir = folder();
+    let dir = dir.path();
+    let dies = (
+        "    def save_snapshot(self, index, term, data):\n",
+        "    def save_snapshot(self, index, term, data):\n        os.abort()\n",
+    );
+    let out = expect(dir, &crash(dir, SYSTEM, dies), 1);
+    assert!(
+        out.contains("while the cluster was recorded") && out.contains("SIGABRT"),
+        "{out}"
+    );
+    let page = read(dir, "report.html");
+    assert!(page.contains("findings/1/trial/report.html"), "{page}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn node_that_sleeps_before_it_opens_its_files_is_screened_after_that() {
+    let dir = folder();
+    let dir = dir.path();
+    let system = format!("{SYSTEM}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 250 }}]\n");
+    let in_place = (
+        "class Raft:\n",
+        "__import__('time').sleep(0.5)\n\
+         assert not os.path.exists('snapshot.new') or not os.path.getsize('snapshot.new'), 'half saved'\n\n\nclass Raft:\n",
+    );
+    let out = expect(
+        dir,
+        &format!("{} --scenario busy", crash(dir, &system, in_place)),
+        1,
+    );
+    assert!(out.contains("half saved"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn cluster_with_a_weak_consistency_model_is_recorded_too() {
     let dir = folder();
     let dir = dir.path();

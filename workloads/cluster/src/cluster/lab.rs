@@ -546,7 +546,7 @@ pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles
                 roles.liveness.push(LivenessProbe {
                     node: id.clone(),
                     script: probe(&alive.shell),
-                    within: Duration::from_secs(alive.within_s.get().into()),
+                    within: alive.within_s.map(|it| Duration::from_secs(it.get().into())),
                     is_supervised: policy.is_some(),
                 });
             }

@@ -87,13 +87,23 @@ impl Probe {
 pub struct LivenessProbe {
     pub node: NodeId,
     pub(super) script: Script,
-    /// How long it may fail.
-    pub within: Duration,
+    /// How long it may fail, if the system file says so.
+    pub(super) within: Option<Duration>,
     /// Whether the node is then restarted.
     pub is_supervised: bool,
 }
 
 impl LivenessProbe {
+    /// How long it may fail. A restart is no verdict, so a supervisor need not wait for the `recovery_limit`.
+    pub fn limit(&self, recovery_limit: Duration) -> Duration {
+        const SUPERVISED: Duration = Duration::from_secs(20);
+        self.within.unwrap_or(if self.is_supervised {
+            SUPERVISED
+        } else {
+            recovery_limit
+        })
+    }
+
     pub async fn run(&self) -> Result<String, String> {
         self.script.run(PROBE_LIMIT).await
     }

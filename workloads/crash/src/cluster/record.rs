@@ -226,7 +226,7 @@ impl Recorder<'_> {
             lasting_errors(&history).context("it ended before its audit")
         });
         match errors {
-            Ok(failures) => Contrast::Finished { folder, failures },
+            Ok(stalls) => Contrast::without_faults(folder, stalls),
             Err(error) => Contrast::Inconclusive {
                 reason: format!("{error:#}"),
             },

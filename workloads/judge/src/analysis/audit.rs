@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ordeal_model::Stall;
 use ordeal_model::reply_status;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,15 @@ pub enum Reply {
 impl Reply {
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::Indeterminate | Self::Unanswered)
+    }
+}
+
+impl FailingRequest {
+    pub(crate) fn stall(&self) -> Stall {
+        Stall {
+            function: self.function.clone(),
+            error: self.error.clone(),
+        }
     }
 }
 

@@ -10,7 +10,9 @@ use nemesis::fault::node::EndStatus;
 use nemesis::{FaultKind, LinkMatrix, NodeId, Record};
 use ordeal_model::notation::IS_WRITE;
 use ordeal_model::recorder::REQUEST;
-use ordeal_model::{Death, READ_TOGETHER, READING_TXN, REPEATED_APPEND, ReplicaState, WRITING_TXN, is_write};
+use ordeal_model::{
+    Death, Doubt, DoubtKind, READ_TOGETHER, READING_TXN, REPEATED_APPEND, ReplicaState, WRITING_TXN, is_write,
+};
 use serde::Serialize;
 
 use super::availability::{Availability, Reach};
@@ -96,7 +98,7 @@ pub struct Conduct {
     pub final_excuses: BTreeMap<String, (String, u64)>,
     /// Nodes that exited under a fault that may or may not have caused the exit.
     #[serde(skip)]
-    pub suspect: Vec<String>,
+    pub suspect: Vec<Doubt>,
     /// Events of the nemesis that this version does not know.
     #[serde(skip)]
     pub unknown_events: usize,
@@ -261,9 +263,13 @@ impl Reader {
             } => {
                 if !certain {
                     let how = status.map_or_else(String::new, |status| format!(" with {status}"));
-                    let suspect = format!(
+                    let kind = match reason.as_str() {
+                        Record::FSYNCS_HELD | Record::FILES_DAMAGED => DoubtKind::ExitAfterDiskFault,
+                        _ => DoubtKind::SuspectExit,
+                    };
+                    let suspect = kind.because(format!(
                         "{node} exited{how} after {reason}, which may explain it; check its log for a crash"
-                    );
+                    ));
                     // The node may exit again after every restart, so report it once.
                     if !self.conduct.suspect.contains(&suspect) {
                         self.conduct.suspect.push(suspect);

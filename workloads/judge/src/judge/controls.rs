@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
+use checker::{Analysis, Anomaly, Verdict};
 use ordeal_model::{Assessment, Blamed, Contrast, Contrasts, Control, DoubtKind, Grade, Situations, Trigger};
 use serde::{Deserialize, Serialize};
 
-use super::{Checked, Judgement};
+use super::{Baseline, Checked, Judgement};
+use crate::analysis::rule::unfinished_work;
 
 /// The field of a history's header that is set if the nodes knew the same member by different addresses, because each
 /// sender had its own proxy for that member.
@@ -47,6 +49,38 @@ impl Checked<'_> {
             let contrast = self.contrast(Blamed::Addresses, judgement);
             apply_address_control(&mut judgement.assessment, contrast.as_ref());
         }
+    }
+
+    /// Without `settle`, Ordeal cannot tell lost work from work that is due later, as under a rate limit. Invariants that
+    /// still fail after the wait are then a finding only if they hold in a control without faults.
+    pub(super) fn control_background_work(&self, judgement: &mut Judgement<'_>) {
+        let history = &**self.run.history;
+        let is_invariant = |it: &Analysis| matches!(&it.verdict, Verdict::Illegal(found) if found.anomaly == Anomaly::Invariant);
+        let is_open = self.analysis().is_some_and(is_invariant)
+            && self.run.program.is_some_and(|it| it.settle.is_none())
+            && history.header().other.get(super::HAS_CONTROLS) == Some(&true.into())
+            && judgement.incidents.is_empty()
+            && judgement.assessment.grade() == Grade::Fail;
+        let Some(stall) = unfinished_work(history).filter(|_| is_open) else {
+            return;
+        };
+        let why = if self.conduct.faults.iter().any(|it| it.applied) {
+            let control = self.contrast(Blamed::Faults, judgement);
+            if Baseline::Control(control.as_ref())
+                .why_not_a_bug(&stall)
+                .is_none()
+            {
+                return;
+            }
+            "no control run without faults has shown that it can hold"
+        } else {
+            "the run had no fault"
+        };
+        judgement.assessment.findings.retain(|it| it.known.is_some());
+        judgement.assessment.add_doubts([DoubtKind::Unconfirmed.because(format!(
+            "the workload's rule did not hold after the wait for background work, and {why}. The work may be lost, or \
+             only due later. Set `settle` in its [workload] table to the longest delay, or to \"0s\" if there is none"
+        ))]);
     }
 
     /// If all findings are known and one of them has a trigger, a control without it decides whether the run passes.

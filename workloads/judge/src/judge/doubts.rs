@@ -36,37 +36,67 @@ pub(super) fn coverage_doubts(
         );
         doubts.extend(coverage.doubt(plan));
         doubts.extend(sessions::never_moved(history));
-        doubts.extend(stopped_writing(history, conduct));
+        doubts.extend(stopped_serving(history, conduct));
     }
     doubts
 }
 
-/// A run without faults has no audit, so nothing shows whether writes that failed until its end would work again.
-fn stopped_writing(history: &History, conduct: &Conduct) -> Option<Doubt> {
-    let model = history.header().model.as_deref();
-    if !conduct.faults.is_empty() || model == Some(EXERCISE) {
+/// A run without faults has no audit, so nothing shows whether requests that failed until its end would work again.
+fn stopped_serving(history: &History, conduct: &Conduct) -> Option<Doubt> {
+    if !conduct.faults.is_empty() || history.header().model.as_deref() == Some(EXERCISE) {
         return None;
     }
-    // A user's own workload may be refused for good, as when a product is sold out.
-    let is_refused = |it: &Operation<'_>| model == Some("program") && it.error().is_some_and(is_rejection);
-    let writes = (history.operations()).filter(|it| mutates(*it) && it.invoked_at().0 < conduct.load_end_ns);
-    let (served, mut failed): (Vec<_>, Vec<_>) = writes.partition(|it| has_result(*it) || is_refused(it));
-    let last = served.iter().filter_map(|it| it.completed_at()).max()?;
-    let has_failed_before = failed
-        .iter()
-        .any(|it| it.completed_at() < Some(Nanos(last.0.saturating_sub(SHORTEST_GAP_NS))));
-    failed.retain(|it| it.completed_at() > Some(last));
-    let gap = SHORTEST_GAP_NS.max(last.0 / served.len() as u64 * GAP_INTERVALS);
-    let latest = failed.iter().max_by_key(|it| it.completed_at())?;
+    let load = || (history.operations()).filter(|it| it.invoked_at().0 < conduct.load_end_ns);
+    let of_writes = Ending::of(history, load().filter(|it| mutates(*it)));
     // A brief run of failures is usual only in a store that has had failures before.
-    let is_unusual = !has_failed_before || latest.completed_at() >= Some(Nanos(last.0 + gap));
-    (failed.len() >= FEWEST_FAILURES as usize && is_unusual).then(|| {
-        DoubtKind::Unrecovered.because(format!(
-            "no write succeeded from {last} to the end of the load: {}. The store has a limit, is overloaded, or has a \
-             bug that needs no fault. See its logs",
-            latest.error().unwrap_or_default()
+    let of_writes = of_writes.filter(|it| it.is_long || !it.has_failed_before);
+    let of_function = |f| {
+        Some((
+            f,
+            Ending::of(history, load().filter(|it| it.f() == f)).filter(|it| it.is_long)?,
         ))
-    })
+    };
+    let functions = || BTreeSet::from_iter(load().map(Operation::f));
+    let (what, ending) =
+        (of_writes.map(|it| ("write", it))).or_else(|| functions().into_iter().find_map(of_function))?;
+    Some(DoubtKind::Unrecovered.because(format!(
+        "no {what} succeeded from {} to the end of the load: {}. The store has a limit, is overloaded, or has a bug \
+         that needs no fault. See its logs",
+        ending.last_success, ending.error
+    )))
+}
+
+/// The failures with which a series of operations ends.
+struct Ending<'a> {
+    last_success: Nanos,
+    error: &'a str,
+    /// Whether they lasted much longer than the usual time between two successes.
+    is_long: bool,
+    has_failed_before: bool,
+}
+
+impl<'a> Ending<'a> {
+    /// `None` if they are too few, or nothing has succeeded.
+    fn of(history: &History, operations: impl Iterator<Item = Operation<'a>>) -> Option<Self> {
+        // A user's own workload may be refused for good, as when a product is sold out.
+        let is_own = history.header().model.as_deref() == Some("program");
+        let is_refused = |it: &Operation<'_>| is_own && it.error().is_some_and(is_rejection);
+        let (served, mut failed): (Vec<_>, Vec<_>) =
+            operations.partition(|it| has_result(*it) || is_refused(it));
+        let last = served.iter().filter_map(|it| it.completed_at()).max()?;
+        let has_failed_before = failed
+            .iter()
+            .any(|it| it.completed_at() < Some(Nanos(last.0.saturating_sub(SHORTEST_GAP_NS))));
+        failed.retain(|it| it.completed_at() > Some(last));
+        let gap = SHORTEST_GAP_NS.max(last.0 / served.len() as u64 * GAP_INTERVALS);
+        let latest = failed.iter().max_by_key(|it| it.completed_at())?;
+        (failed.len() >= FEWEST_FAILURES as usize).then(|| Self {
+            last_success: last,
+            error: latest.error().unwrap_or_default(),
+            is_long: latest.completed_at() >= Some(Nanos(last.0 + gap)),
+            has_failed_before,
+        })
+    }
 }
 
 /// Returns the ways in which the run fell short of its plan. Each one makes the run inconclusive.
@@ -212,12 +242,7 @@ fn disruptions(conduct: &Conduct) -> Vec<Doubt> {
             conduct.unknown_events
         )));
     }
-    doubts.extend(
-        conduct
-            .suspect
-            .iter()
-            .map(|it| DoubtKind::SuspectExit.because(it)),
-    );
+    doubts.extend_from_slice(&conduct.suspect);
     for fault in conduct.faults.iter().filter(|fault| !fault.healed) {
         let seen = if fault.seen_healed.is_empty() {
             "no probe confirmed it"
@@ -455,7 +480,10 @@ mod tests {
                 "was not ready",
             ),
             (|conduct| conduct.faults[0].healed = false, "was not healed"),
-            (|conduct| conduct.suspect.push("n2 exited".into()), "n2 exited"),
+            (
+                |conduct| conduct.suspect.push(DoubtKind::SuspectExit.because("n2 exited")),
+                "n2 exited",
+            ),
             (
                 |conduct| {
                     conduct.cut_short = Some("n2 died".into());
@@ -572,7 +600,10 @@ mod tests {
                 },
                 "2 of 2 reported one: n1 at 5, n1 at 7",
             ),
-            (|c, _| c.suspect.push("n2 ended".into()), "n2 ended"),
+            (
+                |c, _| c.suspect.push(DoubtKind::SuspectExit.because("n2 ended")),
+                "n2 ended",
+            ),
             (|c, _| c.unknown_events = 1, "unknown to this version"),
         ];
         for (spoil, expected) in cases {

@@ -8,7 +8,7 @@ use nemesis::FaultSpec;
 use ordeal_model::results::Validity;
 use ordeal_model::{
     Change, DUMP, Difference, Dump, EXERCISE, Failing, Finding, IncidentKind, KnownBug, Ledger, Owner,
-    Purpose, Script, Signature, Stuck, WITNESSES, abridged,
+    Purpose, Script, Signature, Stall, Stuck, WITNESSES, abridged,
 };
 use serde::{Serialize, Serializer};
 
@@ -71,7 +71,10 @@ fn no_recovery(at: Nanos, stuck: &Stuck, is_script: bool) -> Incident {
             .with_message(words),
     );
     // A start is itself part of the fault, and a script repeats a finding that has had its control.
-    incident.stalled_with = (stuck.failing != Failing::Start && !is_script).then(|| stuck.error.clone());
+    incident.stalled_with = (stuck.failing != Failing::Start && !is_script).then(|| Stall {
+        function: frame.to_owned(),
+        error: stuck.error.clone(),
+    });
     incident.with_stuck([node.as_str()])
 }
 
@@ -380,9 +383,9 @@ impl<'a> Exercised<'a> {
     }
 }
 
-/// The errors of the kinds of request whose last responses were all failures. `None` for another workload, and for a
+/// The kinds of request whose last responses were all failures. `None` for another workload, and for a
 /// load that did not finish.
-pub(super) fn lasting_errors(history: &History) -> Option<Vec<String>> {
+pub(super) fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
     (is_exercise(history) && Conduct::of(history).cut_short.is_none()).then_some(())?;
     let mut streaks = BTreeMap::<String, Vec<&str>>::new();
     for operation in history.operations() {
@@ -392,10 +395,12 @@ pub(super) fn lasting_errors(history: &History) -> Option<Vec<String>> {
             None => drop(streaks.remove(&name)),
         }
     }
-    let lasting = streaks.into_values().filter(|it| it.len() >= WITNESSES);
-    Some(
-        lasting
-            .filter_map(|it| Some(format!("{:.1000}", it.last()?)))
-            .collect(),
-    )
+    let lasting = streaks
+        .into_iter()
+        .filter(|(_, errors)| errors.len() >= WITNESSES);
+    let stall = |(function, errors): (String, Vec<&str>)| {
+        let error = format!("{:.1000}", errors.last()?);
+        Some(Stall { function, error })
+    };
+    Some(lasting.filter_map(stall).collect())
 }

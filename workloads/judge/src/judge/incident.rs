@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome};
 use ordeal_model::results::AnomalyRecord;
-use ordeal_model::{Finding, IncidentKind, Signature};
+use ordeal_model::{Finding, IncidentKind, Signature, Stall};
 
 use crate::analysis::operations::mutates;
 
@@ -20,8 +20,8 @@ pub struct Incident {
     pub stuck: BTreeSet<String>,
     /// Its signature, if that says more than its kind and its sentence.
     pub signature: Option<Signature>,
-    /// For a stall that is a finding only if a control does not have it too, its error.
-    pub(super) stalled_with: Option<String>,
+    /// Set for a stall that is a finding only if a control does not have it too.
+    pub(super) stalled_with: Option<Stall>,
     /// The signature and messages that are matched against known bugs. Set for a crash, a failed assertion or a failure
     /// to recover.
     pub(super) identity: Option<Finding>,

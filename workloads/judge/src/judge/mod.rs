@@ -146,6 +146,7 @@ impl Checked<'_> {
         if let Some(failure) = Breakage::of(history, verdict, conduct, timeline, &judgement.anomalies) {
             self.add_findings(&failure, &mut judgement);
             judgement.failure = Some(failure);
+            self.control_background_work(&mut judgement);
             self.control_addresses(&mut judgement);
             self.control_known_bug(&mut judgement);
         }
@@ -276,7 +277,7 @@ pub fn incidents(
         let Some(why) = it
             .stalled_with
             .as_ref()
-            .and_then(|error| baseline.why_not_a_bug(error))
+            .and_then(|stall| baseline.why_not_a_bug(stall))
         else {
             return true;
         };

@@ -29,12 +29,34 @@ pub enum Contrast {
         folder: PathBuf,
         /// Without faults, the errors that failed its audit. With the same addresses, the signatures of its new bugs.
         failures: Vec<String>,
+        /// Without faults, the functions or requests that kept failing. Runs of 0.7.0 lack them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        functions: Vec<String>,
     },
     Inconclusive {
         reason: String,
     },
     /// The run is an experiment on a finding that had its own control.
     Skipped,
+}
+
+/// A request that kept failing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stall {
+    pub function: String,
+    pub error: String,
+}
+
+impl Contrast {
+    /// The outcome of the control without faults in `folder`, which ended with these `stalls`.
+    pub fn without_faults(folder: PathBuf, stalls: Vec<Stall>) -> Self {
+        let (functions, failures) = stalls.into_iter().map(|it| (it.function, it.error)).unzip();
+        Self::Finished {
+            folder,
+            failures,
+            functions,
+        }
+    }
 }
 
 impl Contrasts {

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::secrets::{redact, without_secret_words};
 
-pub use contrast::{Blamed, Contrast, Contrasts};
+pub use contrast::{Blamed, Contrast, Contrasts, Stall};
 pub use control::Control;
 pub use death::{Death, EARLIER_ERROR};
 pub use incident::IncidentKind;

@@ -58,13 +58,8 @@ pub struct Readiness {
 #[serde(deny_unknown_fields)]
 pub struct Liveness {
     pub shell: Template,
-    /// For how many seconds it may fail.
-    #[serde(default = "default_within_s")]
-    pub within_s: NonZeroU16,
-}
-
-fn default_within_s() -> NonZeroU16 {
-    NonZeroU16::new(20).expect("not zero")
+    /// For how many seconds it may fail. Default: 20 if the role has `restart`, and otherwise the recovery limit.
+    pub within_s: Option<NonZeroU16>,
 }
 
 impl Role {

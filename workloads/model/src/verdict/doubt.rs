@@ -34,6 +34,8 @@ pub enum DoubtKind {
     Unreadable,
     /// A node exited during a fault, and it is unclear whether the fault explains the exit.
     SuspectExit,
+    /// A node exited after its files were damaged or its syncs were held, as a correct one may.
+    ExitAfterDiskFault,
     /// The system promises to recover from faults, but the run ended before a recovery was observed.
     Unrecovered,
     /// The system did not recover, but was not required to. For example, it may be allowed to wait for a manual repair,
@@ -87,7 +89,11 @@ impl DoubtKind {
     pub fn is_suspicion(self) -> bool {
         matches!(
             self,
-            Self::KilledFromOutside | Self::SuspectExit | Self::Unconfirmed
+            Self::KilledFromOutside
+                | Self::SuspectExit
+                | Self::Unconfirmed
+                | Self::FailedBesideOthers
+                | Self::AddressesChanged
         )
     }
 

@@ -17,7 +17,7 @@ pub enum Contribution {
     Pass,
     /// The run ended before the system had recovered.
     Unrecovered,
-    /// The run failed, but not when it was repeated on its own, or with the nodes' real addresses.
+    /// The store misbehaved, without enough evidence for a finding.
     Unconfirmed,
     /// A user-defined rule reached no verdict, so the run may have violated it.
     RuleOpen,
@@ -51,6 +51,8 @@ pub struct HuntRuns<'a> {
     pub lacks_classics: bool,
     /// Whether the store promises a failover, and had none in a conclusive run.
     pub lacks_failover: bool,
+    /// Whether the store promises durability, and keeps its files where no power failure reaches them.
+    pub lacks_disk: bool,
     pub end: End,
 }
 
@@ -72,6 +74,7 @@ pub enum Conclusion {
     MostFaultsUndecided,
     ClassicsUntried,
     NeverFailedOver,
+    DurabilityUntested,
     Passed,
 }
 
@@ -115,6 +118,8 @@ impl HuntRuns<'_> {
             Conclusion::Bypassed(run)
         } else if self.crash_stage.is_some_and(prevents_pass) {
             Conclusion::CrashStageInconclusive
+        } else if self.lacks_disk {
+            Conclusion::DurabilityUntested
         } else if is_all(Contribution::KnownBug) {
             Conclusion::OnlyKnownBugs
         } else if self.lacks_classics || finished == 0 {

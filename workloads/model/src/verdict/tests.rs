@@ -120,6 +120,7 @@ fn crash_stage_may_run_out_of_time_but_have_no_other_doubt() {
             has_faults: true,
             lacks_classics: false,
             lacks_failover: false,
+            lacks_disk: false,
             end: End::Finished,
         };
         let expected = match (stage.grade(), stage.doubts().first().map(|it| it.kind)) {
@@ -139,6 +140,7 @@ fn search_does_not_pass_if_one_run_saw_a_bypass() {
         has_faults: true,
         lacks_classics: false,
         lacks_failover: false,
+        lacks_disk: false,
         end: End::Finished,
     };
     assert_eq!(search.conclude().grade(), Grade::Pass);
@@ -158,6 +160,7 @@ fn search_with_a_known_gap_does_not_pass() {
             has_faults: true,
             lacks_classics,
             lacks_failover,
+            lacks_disk: false,
             end: End::Finished,
         };
         search.conclude()

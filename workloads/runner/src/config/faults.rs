@@ -49,6 +49,9 @@ const FUSE: &str = "/dev/fuse";
 /// Why a run leaves out a fault that the user has excluded.
 const EXCLUDED: &str = "excluded by [scope] or --except";
 
+/// Why a run leaves out power failures although its store may keep files.
+const NO_DATA: &str = "[node] does not use {data}, so no data is on the simulated disk";
+
 /// Something that a run does not test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeftOut {
@@ -116,6 +119,22 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, F
 }
 
 impl Settings {
+    /// What to change, if the store must keep its data when all nodes are killed, but hides its files from the default
+    /// power failures.
+    pub fn untested_durability(&self) -> Option<String> {
+        let is_hidden = |it: &LeftOut| matches!(it, LeftOut::Fault { why, .. } if why == NO_DATA);
+        let has_outage = self
+            .families
+            .iter()
+            .flatten()
+            .any(|it| killed(it) == Some(Target::All));
+        (self.left_out.iter().any(is_hidden) && has_outage && self.is_in_lab() && fuse_error().is_none()).then(|| {
+            "no power failure was tested, because the store does not keep its files in {data}. Use that placeholder in \
+             [node], or add `except = [\"power-failure\"]` to [scope]"
+                .to_owned()
+        })
+    }
+
     /// Each name in `--nemesis`, with the faults that it stands for. Empty for the default set, even if it is spelled out,
     /// as it is for the runs of a campaign.
     pub(crate) fn named_faults(&self) -> Result<Vec<(String, Vec<FaultSpec>)>> {
@@ -269,7 +288,7 @@ fn no_power_failure(system: &System, cluster: ClusterKind) -> Option<String> {
     } else if system.defaults.durability != Durability::Acknowledged {
         "`durability` allows it to lose acknowledged writes; `workloads crash` checks that promise"
     } else if !system.uses_disk() {
-        "[node] does not use {data}, so no data is on the simulated disk"
+        NO_DATA
     } else if system.defaults.is_simulated {
         return None;
     } else {

@@ -216,7 +216,11 @@ impl Run<'_> {
         let inspector = Inspector::start(self.cluster, &recording.recorder, self.dir.path());
         let mut workers = self.workers(&client, &recording, signals);
         let leader_watch = self.watch_leaders(&client, &recording);
-        let probes = probes::watch(self.cluster, &recording.recorder, &recording.faults);
+        let limit = self.config.least_recovery_limit();
+        let probes = probes::watch(self.cluster, &recording.recorder, &recording.faults, limit);
+        if let Some(why) = self.config.untested_durability() {
+            Note::Incomplete { why }.record(&recording.recorder, "incomplete");
+        }
         let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
         let over = match self.config.workload {
             AnyWorkload::Exercise => self.exercise(&workers, &recording).await?,
@@ -357,9 +361,9 @@ impl Run<'_> {
             .recovery
             .and_then(|range| range.max)
             .filter(|_| control::is_experiment());
-        self.config
-            .system
-            .ready_within()
+        let of_probes = probes::time_to_fail(self.cluster, self.config.least_recovery_limit());
+        (self.config.system.ready_within())
+            .max(of_probes.unwrap_or_default())
             .min(limit.unwrap_or(Duration::MAX))
     }
 

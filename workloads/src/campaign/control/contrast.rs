@@ -1,14 +1,14 @@
 //! Repeats a run without the faults or the addresses that may have caused its failure.
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use checker::history::{History, Operation};
 use ordeal_cluster::is_link_fault;
 use ordeal_judge::{Conduct, lasting_errors, mutates};
-use ordeal_model::{Blamed, Contrast};
+use ordeal_model::{Blamed, Contrast, Stall};
 
 use super::Controls;
 use crate::campaign::Ran;
@@ -23,25 +23,38 @@ const MORE_TIME: u32 = 3;
 const BRIEF_KEY: u32 = 12;
 
 pub(super) fn run(controls: &Controls<'_>, blamed: Blamed) -> Result<Contrast> {
-    let (ran, failures) = match blamed {
-        Blamed::Faults => without_faults(controls)?,
-        Blamed::Addresses => with_same_addresses(controls)?,
-    };
+    match blamed {
+        Blamed::Faults => {
+            let (folder, stalls) = finished(controls, without_faults(controls)?)?;
+            Ok(Contrast::without_faults(folder, stalls))
+        }
+        Blamed::Addresses => {
+            let (folder, failures) = finished(controls, with_same_addresses(controls)?)?;
+            Ok(Contrast::Finished {
+                folder,
+                failures,
+                functions: Vec::new(),
+            })
+        }
+    }
+}
+
+/// The folder of a control, relative to the original's, and its outcome. Fails if it has none.
+fn finished<T>(controls: &Controls<'_>, (ran, outcome): (Ran, Option<T>)) -> Result<(PathBuf, T)> {
     let verdict = ran.verdict().describe(None);
-    let (folder, failures) = ran
-        .folder
-        .zip(failures)
-        .with_context(|| format!("it is {verdict}"))?;
-    let folder = folder.strip_prefix(controls.folder.canonicalize()?)?.to_owned();
-    Ok(Contrast::Finished { folder, failures })
+    let (folder, outcome) = (ran.folder.zip(outcome)).with_context(|| format!("it is {verdict}"))?;
+    Ok((
+        folder.strip_prefix(controls.folder.canonicalize()?)?.to_owned(),
+        outcome,
+    ))
 }
 
 fn history_of(run: &Path) -> Result<History> {
     Ok(History::open(run.join("history.jsonl"), &Default::default())?)
 }
 
-/// Returns the control, and the errors that failed its audit.
-fn without_faults(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<String>>)> {
+/// Returns the control, and what kept failing in it.
+fn without_faults(controls: &Controls<'_>) -> Result<(Ran, Option<Vec<Stall>>)> {
     nemesis::say!("  the store may have reached a limit of its own, so the load is repeated without faults");
     let history = history_of(controls.folder)?;
     let load = Duration::from_millis(Conduct::of(&history).load_end_ns / 1_000_000 + 1);

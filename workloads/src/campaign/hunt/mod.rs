@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use ordeal_model::search::End;
-use ordeal_model::{AnyWorkload, Grade, Review, folders, owned, write_whole};
+use ordeal_model::{Grade, Review, folders, owned, write_whole};
 use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, Settings, fuse_error, workload};
 
 pub(crate) use args::HuntArgs;

@@ -513,7 +513,10 @@ fn crash_turns_continue_each_other_until_the_share_is_used() {
     store_turn(&hunt, out, &cluster_turn(&[]));
     assert_eq!(crash_turn(&hunt, out, 200, 1, 1), None);
     let second = crash_turn(&hunt, out, 400, 1, 1).expect("a second turn");
-    assert!(second.ends_with("etcd-crash/0"), "{second}");
+    assert!(
+        second.contains("--workload=") && second.ends_with("etcd-crash/0"),
+        "{second}"
+    );
     store_turn(&hunt, out, &cluster_turn(&[]));
     assert_eq!(crash_turn(&hunt, out, 500, 1, 1), None);
     let total = CrashStage::read(out).expect("results").by_situation.remove(0);
@@ -525,6 +528,28 @@ fn crash_turns_continue_each_other_until_the_share_is_used() {
         RunningHunt::new(&hunt, out, journal).earlier,
         Duration::from_secs(75)
     );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn crash_turns_follow_the_flags_or_say_why_there_are_none() {
+    for (flags, expected) in [
+        ("--recovery 1s..90s", Ok("--recovery=1s..")),
+        ("--consistency sequential", Ok("--consistency=sequential")),
+        ("--workload write-once", Ok("--workload=write-once")),
+        ("--runs 3", Err("--runs")),
+        ("--nemesis kill-one", Err("--nemesis")),
+        ("--budget 1m", Err("a budget of")),
+    ] {
+        let hunt = hunt(&format!("--system etcd {flags}")).expect(flags);
+        match expected {
+            Ok(flag) => {
+                let turn = crash_turn(&hunt, Path::new("out"), 90, 1, 1).expect(flags);
+                assert!(turn.contains(flag), "{turn}");
+            }
+            Err(words) => assert!(hunt.crash.is_err_and(|why| why.contains(words)), "{flags}"),
+        }
+    }
 }
 
 #[test]
@@ -1559,6 +1584,9 @@ fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
         (&[Unrecovered, FaultHadNoEffect], true, Contribution::Unrecovered),
         (&[UnrecoveredWithExcuse], true, Contribution::Inconclusive),
         (&[DoubtKind::FailedBesideOthers], true, Contribution::Unconfirmed),
+        (&[DoubtKind::KilledFromOutside], true, Contribution::Unconfirmed),
+        (&[DoubtKind::SuspectExit], true, Contribution::Unconfirmed),
+        (&[DoubtKind::ExitAfterDiskFault], true, Contribution::Inconclusive),
         (&[CheckUndecided], true, Contribution::RuleOpen),
         (
             &[DoubtKind::LinksBypassed, FaultHadNoEffect],

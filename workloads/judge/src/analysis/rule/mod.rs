@@ -24,6 +24,7 @@ pub use backlog::{Backlog, Question};
 use edited::{Op, history_of, ops_of, usual_results};
 pub use sensitivity::MutationTest;
 pub use settling::Settling;
+pub(crate) use settling::unfinished_work;
 
 /// What to add to a verdict.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use checker::history::{History, Nanos, Outcome, Value};
 use checker::program::Program;
 use nemesis::Span;
 use ordeal_model::notation::IS_FINAL;
-use ordeal_model::{Invocation, OwnWorkload, ProgramCommand};
+use ordeal_model::{Invocation, OwnWorkload, ProgramCommand, Stall};
 
 use super::edited::ops_of;
 use super::violations_of;
@@ -273,6 +273,17 @@ pub(super) fn explain(
         ),
     };
     Some(Explanation::Note(note))
+}
+
+/// The background work, if the final reads were repeated until Ordeal stopped waiting for it. They end at once when the
+/// invariants hold.
+pub(crate) fn unfinished_work(history: &History) -> Option<Stall> {
+    let rounds = Rounds::of(history).filter(|_| history.header().model.as_deref() == Some("program"))?;
+    let has_given_up = rounds.quiet() >= QUIET || rounds.waited() >= DEFAULT_LIMIT.as_secs_f64();
+    has_given_up.then(|| Stall {
+        function: "background work".to_owned(),
+        error: "the invariants never held".to_owned(),
+    })
 }
 
 /// Says so if a pass needed the default wait, which the user may not know of.

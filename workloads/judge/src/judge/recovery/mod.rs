@@ -12,16 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use checker::history::{History, Nanos, Outcome};
-use ordeal_model::{Contrast, Doubt, DoubtKind, IncidentKind, is_rejection};
+use ordeal_model::{Contrast, Doubt, DoubtKind, IncidentKind, Stall, is_rejection};
 
 use self::outage::{Extent, Outage};
 use super::incident::Incident;
 use crate::analysis::NEEDS_REPAIR;
-use crate::analysis::audit::{Audit, error_kind};
+use crate::analysis::audit::{Audit, FailingRequest, error_kind};
 use crate::analysis::coverage::Coverage;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::faults::FaultRecord;
 use crate::analysis::numbers::seconds;
+use crate::analysis::rule::unfinished_work;
 use crate::analysis::summary::Conduct;
 
 pub(crate) use stored::keep_stored_recovery;
@@ -43,13 +44,20 @@ pub enum Baseline<'a> {
 }
 
 impl Baseline<'_> {
-    /// Why no control shows that a request which stalled with `error` can work, and what to do about it.
-    pub(super) fn why_not_a_bug(self, error: &str) -> Option<String> {
+    /// Why no control shows that the request of `stall` can work, and what to do about it. The words of an error may
+    /// differ each time, so it is enough that the control fails the same function.
+    pub(super) fn why_not_a_bug(self, stall: &Stall) -> Option<String> {
         match self {
             Self::Control(Some(Contrast::Skipped)) | Self::SameRequest => None,
-            Self::Control(Some(Contrast::Finished { folder, failures })) => {
-                let kind = error_kind(error);
-                failures.iter().any(|it| error_kind(it) == kind).then(|| {
+            Self::Control(Some(Contrast::Finished {
+                folder,
+                failures,
+                functions,
+            })) => {
+                let has_error = failures
+                    .iter()
+                    .any(|it| error_kind(it) == error_kind(&stall.error));
+                (has_error || functions.contains(&stall.function)).then(|| {
                     format!(
                         "It also fails in a control run without faults ({}), so the store has a limit, is overloaded, \
                          or has a bug that needs no fault. Raise the limit, or lower --rate, --ops-per-key or \
@@ -121,11 +129,13 @@ pub(crate) fn needs_control(history: &History, conduct: &Conduct, coverage: &Cov
     excuse(conduct, coverage).is_none() && with_outages(history, conduct, is_open)
 }
 
-/// The errors from which a control did not recover. `None` if it ended before it could tell.
-pub fn lasting_errors(history: &History) -> Option<Vec<String>> {
-    let last = audits(history).find(|(_, it)| it.is_last);
-    let errors = last.map(|(_, audit)| audit.failures.into_iter().map(|it| it.error).collect());
-    errors.or_else(|| super::exercise::lasting_errors(history))
+/// What a control did not recover from. `None` if it ended before it could tell.
+pub fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
+    let Some((_, audit)) = audits(history).find(|(_, it)| it.is_last) else {
+        return super::exercise::lasting_errors(history);
+    };
+    let requests = audit.failures.iter().map(FailingRequest::stall);
+    Some(requests.chain(unfinished_work(history)).collect())
 }
 
 /// Why the system is allowed to stay stalled.

@@ -153,7 +153,7 @@ impl<'a> Outage<'a> {
     /// Why `baseline` does not show that the request can work, and what to do about it.
     pub(super) fn why_not_a_bug(&self, baseline: Baseline<'_>) -> Option<String> {
         match baseline {
-            Baseline::Control(_) => baseline.why_not_a_bug(&self.failure.error),
+            Baseline::Control(_) => baseline.why_not_a_bug(&self.failure.stall()),
             Baseline::SameRequest => (!self.has_worked_exactly()).then(|| {
                 "The store may have a limit: this very request never worked, and Ordeal cannot start this cluster \
                  again for a control. Test it in the lab or with --cluster compose"

@@ -96,6 +96,7 @@ fn control(errors: &[&str]) -> Contrast {
     Contrast::Finished {
         folder: "control/1".into(),
         failures: errors.iter().map(ToString::to_string).collect(),
+        functions: Vec::new(),
     }
 }
 
@@ -133,6 +134,12 @@ fn control_decides_whether_a_stall_is_a_finding_whatever_its_error() {
             !is_finding(Some(&control(&[&error.replace("17", "21")]))),
             "{error}"
         );
+        let with_other_words = |function: &str| {
+            let (function, error) = (function.to_owned(), "507 request QXZ".to_owned());
+            Contrast::without_faults("control/1".into(), vec![Stall { function, error }])
+        };
+        assert!(!is_finding(Some(&with_other_words("set"))), "{error}");
+        assert!(is_finding(Some(&with_other_words("append"))), "{error}");
         assert!(!is_finding(Some(&inconclusive)) && !is_finding(None), "{error}");
     }
 }

@@ -59,7 +59,7 @@ pub fn judge_silently(
     let brief = Brief::with(&input, &examined.details);
     let sentence = match (checked.analysis().and_then(violation), examined.anomalies.first()) {
         (None, Some(incident)) => incident.sentence.clone(),
-        _ => brief.sentence(),
+        _ => brief.sentence().trim_start_matches("Invalid: ").to_owned(),
     };
     save(dir, input, &examined, &brief)?;
     if let Some(program) = program {

@@ -17,13 +17,19 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the probes, which run until the result is dropped. A node that fails its probe for too long is restarted if it
 /// has a supervisor. Otherwise the failure is recorded, and `faults` ends the load.
-pub(crate) fn watch(cluster: &Cluster, recorder: &Arc<Recorder>, faults: &Watch) -> JoinSet<()> {
+pub(crate) fn watch(
+    cluster: &Cluster,
+    recorder: &Arc<Recorder>,
+    faults: &Watch,
+    recovery_limit: Duration,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for probe in cluster.liveness_probes().to_vec() {
         let (nemesis, recorder, faults) = (cluster.nemesis.clone(), recorder.clone(), faults.clone());
+        let limit = probe.limit(recovery_limit);
         tasks.spawn(async move {
             let why = loop {
-                let why = await_failure(&probe, &nemesis).await;
+                let why = await_failure(&probe, limit, &nemesis).await;
                 if !probe.is_supervised {
                     break why;
                 }
@@ -35,7 +41,7 @@ pub(crate) fn watch(cluster: &Cluster, recorder: &Arc<Recorder>, faults: &Watch)
             };
             let note = Note::Unresponsive {
                 node: probe.node.to_string(),
-                lasted_ms: probe.within.as_millis() as u64,
+                lasted_ms: limit.as_millis() as u64,
                 why,
             };
             note.record(&recorder, "unresponsive");
@@ -45,8 +51,14 @@ pub(crate) fn watch(cluster: &Cluster, recorder: &Arc<Recorder>, faults: &Watch)
     tasks
 }
 
-/// Waits until the probe has failed for its whole time limit without any fault. Returns its last error.
-async fn await_failure(probe: &LivenessProbe, nemesis: &Mutex<Nemesis>) -> String {
+/// How long after the last fault a probe that keeps failing has made a finding.
+pub(crate) fn time_to_fail(cluster: &Cluster, recovery_limit: Duration) -> Option<Duration> {
+    let unsupervised = cluster.liveness_probes().iter().filter(|it| !it.is_supervised);
+    unsupervised.map(|it| it.limit(recovery_limit) + PAUSE * 5).max()
+}
+
+/// Waits until the probe has failed for `limit` without any fault. Returns its last error.
+async fn await_failure(probe: &LivenessProbe, limit: Duration, nemesis: &Mutex<Nemesis>) -> String {
     // The lock is taken for long only while a fault is applied or undone.
     let calm = || nemesis.try_lock_for(Duration::from_millis(20))?.faults_if_calm();
     let mut failing = None;
@@ -61,7 +73,7 @@ async fn await_failure(probe: &LivenessProbe, nemesis: &Mutex<Nemesis>) -> Strin
         };
         failing.take_if(|(fault, _)| *fault != before);
         let (_, since) = *failing.get_or_insert((before, started));
-        if since.elapsed() >= probe.within && calm() == Some(before) {
+        if since.elapsed() >= limit && calm() == Some(before) {
             return why;
         }
     }

@@ -41,6 +41,8 @@ pub(crate) struct Gaps {
     /// The classic scenarios that have had no conclusive run, and the remedy.
     pub(crate) classics: Option<String>,
     pub(crate) lacks_failover: bool,
+    /// Why no power failure can reach the store's files, and the remedy.
+    pub(crate) durability: Option<String>,
 }
 
 impl Gaps {
@@ -61,6 +63,8 @@ impl Gaps {
         let has_waited = |it: &Entry| it.observation.doubts.contains(&DoubtKind::NeverFailedOver);
         Self {
             has_faults: hunt.space.has_faults(),
+            durability: (hunt.space.config.untested_durability())
+                .filter(|_| hunt.space.chosen_faults.is_none()),
             classics: (!missed.is_empty())
                 .then(|| format!("these classic scenarios had no conclusive run: {names}. {remedy}")),
             lacks_failover: (hunt.space.must_fail_over() || past.iter().any(has_waited))
@@ -83,6 +87,7 @@ pub(crate) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, e
         has_faults: gaps.has_faults,
         lacks_classics: gaps.classics.is_some(),
         lacks_failover: gaps.lacks_failover,
+        lacks_disk: gaps.durability.is_some(),
         end,
     };
     let (passes, known) = (
@@ -136,6 +141,7 @@ pub(crate) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, e
             past[run].trial.folder.clone().unwrap_or_default().display()
         ),
         Conclusion::CrashStageInconclusive => format!("UNKNOWN: the crash states are inconclusive: {of_stage}"),
+        Conclusion::DurabilityUntested => format!("UNKNOWN: {}", gaps.durability.clone().unwrap_or_default()),
         Conclusion::OnlyKnownBugs => {
             "UNKNOWN: every run met a known bug; leave out its fault or workload with --except".to_owned()
         }

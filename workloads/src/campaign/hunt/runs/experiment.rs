@@ -227,10 +227,7 @@ impl Entry {
             Contribution::Broken
         } else if self.observation.unrecovered || self.observation.doubts.contains(&DoubtKind::Unrecovered) {
             Contribution::Unrecovered
-        } else if [DoubtKind::FailedBesideOthers, DoubtKind::AddressesChanged]
-            .iter()
-            .any(|it| self.observation.doubts.contains(it))
-        {
+        } else if self.observation.doubts.iter().any(|it| it.is_suspicion()) {
             Contribution::Unconfirmed
         } else if self.leaves_rule_open() {
             Contribution::RuleOpen
