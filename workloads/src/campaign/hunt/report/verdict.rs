@@ -127,7 +127,7 @@ pub(crate) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, e
             "UNKNOWN: in run {} ({}), {}",
             run + 1,
             past[run].trial.folder.clone().unwrap_or_default().display(),
-            past[run].trial.sentence
+            past[run].trial.verdict.describe(None)
         ),
         Conclusion::RuleOpen(run) => format!(
             "UNKNOWN: run {} may have broken the rule. {}",
