@@ -122,7 +122,7 @@ pub mod results {
 }
 
 pub mod scenario {
-    pub use crate::system::scenario::{BUILT_IN, PREFIX, built_in, named, place, situations};
+    pub use crate::system::scenario::{BUILT_IN, FULL_DISK, PREFIX, built_in, named, place, situations};
 }
 
 pub mod search {

@@ -135,6 +135,38 @@ fn store_whose_writes_stop_without_a_fault_does_not_pass() {
 }
 
 #[test]
+fn store_whose_reads_stop_without_a_fault_does_not_pass() {
+    let line = format!("run --system {JOURNAL}:blind --nemesis none --time-limit 8s --seed 1");
+    assert!(exits(folder().path(), &line, 2).contains("no get succeeded from"));
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn store_outside_its_data_folder_passes_only_if_power_failures_are_excluded() {
+    let dir = folder();
+    let mocks = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks");
+    let system = include_str!("../mocks/journal.toml").replace("{here}", mocks);
+    let file = dir.path().join("system.toml");
+    std::fs::write(&file, system.replace("{data}", ".")).unwrap();
+    let line = format!("run --system {} --seed 1", file.display());
+    assert!(exits(dir.path(), &line, 2).contains("no power failure was tested"));
+    exits(dir.path(), &format!("{line} --except power-failure"), 0);
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn store_must_start_once_its_full_disk_has_room() {
+    let flags = "--scenario full-disk --recovery 1s..3s --seed 1";
+    exits(folder().path(), &format!("run --system {JOURNAL} {flags}"), 0);
+    let out = exits(
+        folder().path(),
+        &format!("run --system {JOURNAL}:in-place {flags}"),
+        1,
+    );
+    assert!(out.contains("the counter is empty"), "{out}");
+}
+
+#[test]
 fn writes_that_stop_just_before_the_end_do_not_pass() {
     let line = format!("run --system {JOURNAL}:tired --nemesis none --weights get:1,set:9 --ops 85 --seed 1");
     assert!(exits(folder().path(), &line, 2).contains("no write succeeded from"));

@@ -82,6 +82,20 @@ fn doctor_reports_a_role_that_its_supervisor_keeps_restarting() {
 }
 
 #[test]
+fn liveness_probe_gets_the_recovery_limit_by_default() {
+    let role = r#"[role.sidecar]
+nodes = "3"
+command = ["sh", "-c", "echo started; exec sleep 1000"]
+alive.shell = "test ! -s ../history.jsonl"
+"#;
+    let dir = folder();
+    let system = template(dir.path(), "model", "[ready]", &format!("{role}[ready]"));
+    let flags = "--nemesis none --rate 100 --concurrency 4 --time-limit 3s --recovery 1s..7s --seed 1";
+    let out = expect(dir.path(), &format!("run {system} {flags}"), 1);
+    assert!(out.contains("the liveness probe of n3 failed for 7"), "{out}");
+}
+
+#[test]
 fn failing_liveness_probe_is_a_finding_unless_the_role_is_restarted() {
     // The probe succeeds until the runner has begun the history, and again after a restart.
     let role = r#"[role.sidecar]

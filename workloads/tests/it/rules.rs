@@ -36,6 +36,21 @@ fn final_reads_wait_for_background_work() {
 }
 
 #[test]
+fn unfinished_work_without_a_limit_is_a_finding_only_if_a_control_finishes_it() {
+    let line = format!("run --system {SYSTEM}:lossy --workload await-jobs {BRIEF}");
+    expect(folder().path(), &line, 2, &["Set `settle`"]);
+    let flags =
+        "--workload await-jobs --nodes 2 --rate 40 --concurrency 2 --timeout 10s --nemesis pause-n1 --seed 1";
+    let line = format!("run --system {SYSTEM}:hung {flags}");
+    expect(
+        folder().path(),
+        &line,
+        1,
+        &["repeated without faults", "never ran"],
+    );
+}
+
+#[test]
 fn next_fault_cannot_repair_background_work_that_hangs() {
     let flags =
         "--workload briefly --nodes 2 --rate 40 --concurrency 2 --timeout 10s --nemesis pause-n1 --seed 1";

@@ -11,6 +11,8 @@ MODE is `sound`, or one of these:
     unsynced   never syncs
     racy       logs a data race, and lives on
     tired      fails every write from its 60th on
+    blind      fails every read from its 60th write on
+    in-place   truncates a counter before it rewrites it, and cannot start if that is empty
     lagging    correct for `durable`, but reads show a write only after 2 s
     buffered   keeps its writes in the process, and logs each request to a file that it never syncs
     frozen     is suspended at its fifth write after a restart
@@ -34,6 +36,9 @@ if MODE == "flaky" and Path(FOLDER).match("control/*/*/*/data") and len(os.listd
 PORT = 8000
 PATH = Path(FOLDER, "journal")
 HAS_RESTARTED = PATH.exists()
+COUNTER = Path(FOLDER, "counter")
+if COUNTER.exists() and not COUNTER.read_text():
+    sys.exit("the counter is empty")
 journal = PATH.open("a")
 os.fsync(os.open(FOLDER, os.O_RDONLY))
 values = dict(line.split()[:2] for line in PATH.read_text(errors="replace").splitlines() if line.endswith(" ."))
@@ -56,6 +61,8 @@ def write(key, value):
         os.kill(os.getpid(), signal.SIGSTOP)
     if MODE == "tired" and writes >= 60:
         return 429, "tired"
+    if MODE == "in-place":
+        COUNTER.write_text(str(writes))
     if MODE == "buffered":
         with Path(FOLDER, "visits").open("a") as visits:
             print("a client has visited", file=visits)
@@ -96,6 +103,8 @@ def respond(path):
     with lock:
         if value:
             return write(key, value)
+        if MODE == "blind" and writes >= 60:
+            return 500, "the index is corrupt"
         is_hidden = MODE == "lagging" and key in written and time.monotonic() < written[key] + 2
         return (200, values[key]) if key in values and not is_hidden else (404, "absent")
 

@@ -288,7 +288,19 @@ impl<'a> ClusterExplorer<'a> {
             if self.is_over() {
                 return Ok(());
             }
+            let began = Instant::now();
             let tried = self.test(restarter, (point, &state), screens)?;
+            let (call, took) = (site.point, began.elapsed());
+            tracing::debug!(
+                call,
+                site.shape,
+                ?losses,
+                point,
+                lost = state.len(),
+                screens,
+                ?took,
+                "checked a state"
+            );
             drop(shared);
             let mut progress = self.progress.lock();
             if state.is_empty() || !is_alone {

@@ -47,6 +47,8 @@ pub(super) type Task = (usize, Losses);
 pub(super) struct Site {
     pub(super) point: usize,
     pub(super) situation: String,
+    /// The number of its episode. A situation may have several.
+    episode: usize,
     /// The call's verb and file pattern. A pass requires one point of each shape.
     pub(super) shape: String,
     /// Its shape, the next call's, and its distance from the rarest of the calls before it.
@@ -159,7 +161,14 @@ impl Order {
         }
         // Each change of a name gets a kill just after it, and a power failure that undoes it as late as possible.
         let mut namings = Vec::from_iter(sites.iter().enumerate().filter(|(_, it)| it.naming.is_some()));
-        namings.sort_by_key(|(_, it)| (!it.is_subject, !it.shape.starts_with("rename"), it.rarity));
+        namings.sort_by_key(|(_, it)| {
+            (
+                !it.is_subject,
+                !it.shape.starts_with("rename"),
+                it.episode,
+                it.rarity,
+            )
+        });
         namings.retain(|(_, it)| it.naming.clone().is_some_and(|naming| counts.add(naming) == 0));
         let (moves, creations): (Vec<_>, Vec<_>) = namings.into_iter().partition(|(_, it)| it.changes_names);
         let tasks = |sites: &[(usize, &Site)], losses| Vec::from_iter(sites.iter().map(|it| (it.0, losses)));
@@ -273,6 +282,7 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
             sites.extend((episode.absent != Some(node)).then(|| Site {
                 point: *point,
                 situation: episode.situation.clone(),
+                episode: record.episodes.partition_point(|it| it.began < episode.began),
                 shape: shape.clone(),
                 context: format!("{shape} before {next}, {distance} after {}", window[distance]),
                 step: format!(
@@ -326,6 +336,7 @@ mod tests {
         let site = |point: usize, situation: &str, context: &str, rarity| Site {
             point,
             situation: situation.to_owned(),
+            episode: 0,
             shape: "write `log`".to_owned(),
             context: context.to_owned(),
             step: format!("step of {context}"),

@@ -381,7 +381,7 @@ impl<'a, 'b> Session<'a, 'b> {
         let count = &mut longer.steps[LAG_STEP].options.count;
         *count = count.map(|it| it * LAG_FACTOR);
         scripts.push(longer);
-        for mut script in scripts {
+        for (attempt, mut script) in scripts.into_iter().enumerate() {
             SNAPSHOT.clone_into(&mut script.name);
             script.steps[LAG_STEP].options.within = Some(Span(longest_lag));
             let (before, writes) = (self.load.acknowledged.len(), WriteLog::start(&self.player.lab()?));
@@ -394,6 +394,10 @@ impl<'a, 'b> Session<'a, 'b> {
                 .operations()
                 .filter(|it| self.player.instant(it.invoked_at()) >= episode.began);
             if episode.has_transfer || writes.shows_transfer(since) {
+                if attempt == 0 && Instant::now() < until {
+                    script.steps.retain(|it| !matches!(it.verb, Verb::Load(_)));
+                    self.play(&script)?;
+                }
                 return Ok(());
             }
             CATCH_UP.clone_into(&mut episode.situation);

@@ -1,12 +1,12 @@
 //! Fault intervals: pairs the event that injects a fault with the one that heals it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{History, Nanos};
 use nemesis::backend::kubernetes::DELETE_POD;
 use nemesis::fault::effect::Effect;
 use nemesis::fault::probe::Probe;
-use nemesis::{Applied, FaultId, FaultSpec, Record, is_forced_stop};
+use nemesis::{Applied, FaultId, FaultSpec, NodeId, Record, is_forced_stop};
 use ordeal_model::{Doubt, DoubtKind};
 use serde::Serialize;
 
@@ -20,6 +20,9 @@ pub struct FaultRecord {
     /// The name under which it was requested, such as `loss` or `torn-write`.
     #[serde(skip)]
     pub family: String,
+    /// The nodes whose processes or disks it changes.
+    #[serde(skip)]
+    pub nodes: BTreeSet<NodeId>,
     /// A description of what was done.
     pub description: String,
     /// When it started, in nanoseconds on the run's clock.
@@ -196,6 +199,9 @@ impl Interval {
             record: FaultRecord {
                 kind: fault.kind.name().to_owned(),
                 family: fault.label(),
+                nodes: (applied.effect.processes.keys().chain(applied.effect.disks.keys()))
+                    .cloned()
+                    .collect(),
                 description: format!("{fault}: {}", applied.description),
                 from_ns: begun.unwrap_or(injected).0,
                 to_ns: applied.over.then_some(at.0),
@@ -227,6 +233,7 @@ impl Interval {
             record: FaultRecord {
                 kind: fault.kind.name().to_owned(),
                 family: fault.label(),
+                nodes: BTreeSet::new(),
                 description: fault.to_string(),
                 from_ns: at.0,
                 to_ns: Some(at.0),

@@ -370,6 +370,7 @@ mod tests {
 
     fn good() -> (Conduct, Plan) {
         let fault = FaultRecord {
+            nodes: BTreeSet::new(),
             kind: "partition".into(),
             family: "partition".into(),
             description: "partition n1 | n2, n3".into(),

@@ -20,6 +20,9 @@ pub const BUILT_IN: &str = include_str!("../../../../systems/scenarios/built-in.
 /// In `--nemesis`, this precedes the name of a scenario.
 pub const PREFIX: &str = "scenario:";
 
+/// The built-in scenario that fills the disks. A dot and the name of an operator action may follow.
+pub const FULL_DISK: &str = "full-disk";
+
 /// The most steps that a scenario may list.
 const MOST_STEPS: usize = 10_000;
 
@@ -51,7 +54,11 @@ fn parse(text: &str) -> Scenarios {
 
 /// The scenario `name` of the system file, or else the built-in one.
 pub fn named(name: &str, system: &System, nodes: usize) -> anyhow::Result<FaultSpec> {
-    let built_in = built_in();
+    let mut built_in = built_in();
+    for action in system.deployment.faults.keys() {
+        let scenario = built_in[FULL_DISK].with_action(action);
+        built_in.insert(format!("{FULL_DISK}.{action}"), scenario);
+    }
     let found = system.scenarios.get(name).or(built_in.get(name));
     let found = found.with_context(|| {
         let names = BTreeSet::from_iter(built_in.keys().chain(system.scenarios.keys()).map(String::as_str));
@@ -84,6 +91,17 @@ pub(super) fn check(scenarios: &mut Scenarios, deployment: &Deployment, text: &s
 }
 
 impl Scenario {
+    /// The same steps, with `action` in the background after the first fault. It may fail.
+    fn with_action(&self, action: &str) -> Self {
+        let mut step = Step::from(Verb::Fault(Fault::Named(action.to_owned())));
+        step.options.optional = true;
+        let is_fault = |it: &Spanned<Step>| matches!(it.get_ref().verb, Verb::Fault(_));
+        let place = self.steps.iter().position(is_fault).map_or(0, |first| first + 1);
+        let mut scenario = self.clone();
+        scenario.steps.insert(place, Spanned::new(0..0, step));
+        scenario
+    }
+
     fn check(&self, name: &str, deployment: &Deployment) -> Result<(), Problem> {
         let section = format!("scenario.{name}");
         if name.parse::<NodeId>().is_err() {

@@ -69,9 +69,12 @@ impl Trial<'_> {
             let served_early = self.start_nodes(&mut player)?;
             record_undone(&player, crash);
             if await_ready(&player) {
+                // The nodes that started first have been read.
+                let nodes = player.run.cluster.members.iter().map(|it| it.id.clone());
+                let done = Vec::from_iter(nodes.filter(|it| served_early && !self.late.contains(it)));
                 read(
                     &mut player,
-                    &[],
+                    &done,
                     config.least_recovery_limit(),
                     self.is_sampled(config),
                 )?;
@@ -243,8 +246,8 @@ fn await_ready(player: &Player<'_>) -> bool {
     is_ready
 }
 
-/// Reads the keys through all nodes but those that are `down`. Returns whether there were reads, and all succeeded.
-fn read(player: &mut Player<'_>, down: &[NodeId], patience: Duration, is_sampled: bool) -> Result<bool> {
+/// Reads the keys through all nodes but the `skipped` ones. Returns whether there were reads, and all succeeded.
+fn read(player: &mut Player<'_>, skipped: &[NodeId], patience: Duration, is_sampled: bool) -> Result<bool> {
     let mut reads = player.steering.final_reads(0);
     // The final operations of a user's workload may change anything.
     reads.retain(|it| is_plain_read(it) && player.run.config.own.is_none());
@@ -254,8 +257,14 @@ fn read(player: &mut Player<'_>, down: &[NodeId], patience: Duration, is_sampled
     workers.follows_leader = false;
     workers.moves_sessions = false;
     workers.concurrency = workers.concurrency.max(workers.nodes.len());
-    let is_down = |node: usize| down.iter().any(|it| it.as_str() == workers.nodes[node].0);
-    let of_node = |node| if is_down(node) { Vec::new() } else { reads.clone() };
+    let is_skipped = |node: usize| skipped.iter().any(|it| it.as_str() == workers.nodes[node].0);
+    let of_node = |node| {
+        if is_skipped(node) {
+            Vec::new()
+        } else {
+            reads.clone()
+        }
+    };
     let now = workers.recorder.now();
     let round = FinalReads::new(of_node, workers.nodes.len(), now, patience, Nanos(u64::MAX));
     let round = player

@@ -140,7 +140,16 @@ pub fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
 
 /// Why the system is allowed to stay stalled.
 fn excuse(conduct: &Conduct, coverage: &Coverage) -> Option<&'static str> {
-    let needs_repair = |fault: &FaultRecord| fault.applied && NEEDS_REPAIR.contains(&fault.plain_family());
+    // After a full disk, room and a restart are all the repair that a store may need.
+    let is_repaired = |fault: &FaultRecord| {
+        let kills = conduct.faults.iter().filter(|it| it.applied && it.kind == "kill");
+        let later = kills.filter(|it| fault.to_ns.is_some() && it.to_ns >= fault.to_ns);
+        let restarted = BTreeSet::from_iter(later.flat_map(|it| &it.nodes));
+        fault.plain_family() == "disk-full" && fault.nodes.iter().all(|it| restarted.contains(it))
+    };
+    let needs_repair = |fault: &FaultRecord| {
+        fault.applied && NEEDS_REPAIR.contains(&fault.plain_family()) && !is_repaired(fault)
+    };
     if conduct.faults.iter().any(needs_repair) {
         Some("a store may wait for repair after a fault of its disk")
     } else if !conduct.suspended.is_empty() {

@@ -3,7 +3,7 @@
 use ordeal_model::{Context, Generator, Invocation, Load, Next};
 
 /// This many of the newest keys are read, and as many of the older ones.
-const SAMPLE: usize = 60;
+const SAMPLE: usize = 24;
 
 /// Some of `reads`, if they are all of single keys. They must be in the order of their keys' first use.
 pub(crate) fn sample(mut reads: Vec<Invocation>) -> Vec<Invocation> {

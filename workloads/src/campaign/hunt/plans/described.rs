@@ -34,6 +34,10 @@ pub(crate) fn built_in_scenario(plan: Timeline<'_>) -> Option<(Faults, Duration)
     least_tried(&plan.faults.built_in_scenarios, plan.past)
 }
 
+pub(crate) fn full_disk(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
+    least_tried(&plan.faults.full_disks, plan.past)
+}
+
 fn least_tried(scenarios: &[Runnable], past: &[Entry]) -> Option<(Faults, Duration)> {
     let next = scenarios.iter().min_by_key(|it| it.progress(past))?;
     Some((

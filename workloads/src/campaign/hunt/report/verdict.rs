@@ -124,7 +124,7 @@ pub(crate) fn verdict(past: &[Entry], stage: Option<&CrashStage>, gaps: &Gaps, e
             past[run].trial.again
         ),
         Conclusion::Unconfirmed(run) => format!(
-            "UNKNOWN: in run {} ({}), {}",
+            "UNKNOWN: run {} ({}) is {}",
             run + 1,
             past[run].trial.folder.clone().unwrap_or_default().display(),
             past[run].trial.verdict.describe(None)

@@ -161,6 +161,7 @@ static TABLE: &[Row] = {
         Row { name: "relay",         plan: Steps(scenarios::relay), needs: Replicas, style: Writes, ..SCENARIO },
         Row { name: "damage",        plan: Steps(scenarios::damage), style: Writes, ..SCENARIO },
         Row { name: "disks",         plan: Steps(scenarios::disks), style: Writes, ..SCENARIO },
+        Row { name: "full-disk",     plan: Any(described::full_disk), turns: |space, _, _| space.sizes[0].full_disks.len(), keeps_settings: true, ..ALONE },
         Row { name: "crashes",       plan: Steps(bursts::crashes), style: Writes, ..SCENARIO },
         // Prefer a transactional workload, because only a transaction can be seen to survive in part.
         Row { name: "tears",         plan: Steps(scenarios::tears), style: Fill, sizes: Single, prefers: |_, it| it.is_distinct && it.is_transactional(), ..SCENARIO },

@@ -52,6 +52,8 @@ pub(crate) struct FaultSet {
     pub(crate) own_faults: Vec<(String, Vec<FaultSpec>)>,
     pub(crate) own_scenarios: Vec<Runnable>,
     pub(crate) built_in_scenarios: Vec<Runnable>,
+    /// The scenarios that fill the disks: under load, and during each operator action.
+    pub(crate) full_disks: Vec<Runnable>,
     /// The parts that a storm may have.
     pub(crate) storm: Vec<StormPart>,
     /// Whether the system and its cluster allow the kills that a storm makes ([`StormPart::Kill`]).

@@ -1,8 +1,8 @@
 //! Which of the user's and the built-in scenarios a hunt can run.
 
 use nemesis::FaultSpec;
-use ordeal_model::scenario::{PREFIX, built_in};
-use ordeal_runner::{Flag, RunSpec, Settings};
+use ordeal_model::scenario::{FULL_DISK, PREFIX, built_in};
+use ordeal_runner::{Flag, RunSpec, Settings, simulates_disk};
 
 use super::faults::{FaultSet, Runnable};
 
@@ -43,6 +43,17 @@ pub(crate) fn add_scenarios(set: &mut FaultSet, spec: &RunSpec, config: &Setting
     let names = names.filter(|_| config.promises_failover() && set.nodes >= 3 && set.roles.is_empty());
     let built_in =
         Vec::from_iter(names.filter_map(|name| runnable(&name, &|it| set.all().contains(it)).ok()));
-    (set.own_scenarios, set.built_in_scenarios) = (own, built_in);
+    let actions = set
+        .own_faults
+        .iter()
+        .filter(|(_, faults)| faults.iter().any(|it| it.kind.action().is_some()));
+    let names = std::iter::once(FULL_DISK.to_owned())
+        .chain(actions.map(|(name, _)| format!("{FULL_DISK}.{name}")))
+        .filter(|name| simulates_disk(system) && !system.scenarios.contains_key(name));
+    let is_promised = |fault: &FaultSpec| set.permits(fault) && config.promises_recovery(fault);
+    let full_disks = Vec::from_iter(names.filter_map(|name| runnable(&name, &is_promised).ok()));
+    set.own_scenarios = own;
+    set.built_in_scenarios = built_in;
+    set.full_disks = full_disks;
     refused
 }
