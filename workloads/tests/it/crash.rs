@@ -343,7 +343,7 @@ fn refusal_after_a_recovery_is_a_finding_only_if_a_new_store_has_room() {
         let text = fs::read_to_string(&file).unwrap();
         let text = text
             .replace("scope.except = ['torn-write']", "recovery = '1s..2s'")
-            .replace("'200' }]", "'200' }, { outcome = 'fail', body = 'no room' }]");
+            .replace("'200' }]", "'200' }, { outcome = 'fail', contains = 'no room' }]");
         fs::write(&file, text).unwrap();
         let line = format!("crash --system {file} --budget 10m --writes {writes}");
         let line = if code == 0 {

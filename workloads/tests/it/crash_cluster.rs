@@ -48,7 +48,9 @@ fn correct_cluster_passes_in_each_situation_and_its_files_show_the_snapshot_tran
 fn node_that_cannot_start_between_two_calls_is_found_in_a_users_scenario_and_replays() {
     let dir = folder();
     let dir = dir.path();
-    let system = format!("{SYSTEM}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 250 }}]\n");
+    // At this rate, the first snapshot comes after the situation `load`.
+    let system = SYSTEM.replace("rate = 200", "rate = 30");
+    let system = format!("{system}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 120 }}]\n");
     let leftover = (
         "class Raft:\n",
         "assert not os.path.exists('snapshot.new'), 'a snapshot is half saved'\n\n\nclass Raft:\n",

@@ -891,7 +891,8 @@ fn walked(flags: &str, scenario: Scenario, occurrences: u32) -> Vec<Vec<FaultSte
 #[test]
 #[ignore = "needs FUSE"]
 fn first_tries_overlap_each_action_with_a_snapshot_transfer_and_interrupt_each_action() {
-    let past = all_once("--system etcd --nodes 3 --workload mix");
+    // A hunt with `--runs` has no crash states.
+    let past = all_once("--system etcd --nodes 3 --workload mix --runs 1000");
     let sweeps = |name| {
         let turns = turns(&past, Scenario(name));
         Vec::from_iter((turns.iter()).filter_map(|steps| ordeal_runner::Hold::of(&steps[0].fault)))
@@ -935,7 +936,8 @@ fn sweep_continues_where_the_last_one_stopped_and_respects_the_scope() {
                 .filter_map(|steps| ordeal_runner::Hold::of(&steps[0].fault)),
         )
     };
-    let all = sweeps("--system etcd --nodes 3 --workload mix");
+    // A hunt with `--runs` has no crash states.
+    let all = sweeps("--system etcd --nodes 3 --workload mix --runs 1000");
     assert_eq!([all[0].tried.len(), all[1].tried.len()], [0, 1]);
     let kinds = |hold: &ordeal_runner::Hold| Vec::from_iter(hold.companions().iter().map(FaultSpec::label));
     assert_eq!(

@@ -145,7 +145,8 @@ fn excuse(conduct: &Conduct, coverage: &Coverage) -> Option<&'static str> {
         let kills = conduct.faults.iter().filter(|it| it.applied && it.kind == "kill");
         let later = kills.filter(|it| fault.to_ns.is_some() && it.to_ns >= fault.to_ns);
         let restarted = BTreeSet::from_iter(later.flat_map(|it| &it.nodes));
-        fault.plain_family() == "disk-full" && fault.nodes.iter().all(|it| restarted.contains(it))
+        let has_restarted = !restarted.is_empty() && fault.nodes.iter().all(|it| restarted.contains(it));
+        fault.plain_family() == "disk-full" && has_restarted
     };
     let needs_repair = |fault: &FaultRecord| {
         fault.applied && NEEDS_REPAIR.contains(&fault.plain_family()) && !is_repaired(fault)
