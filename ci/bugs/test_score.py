@@ -365,7 +365,7 @@ class RealBugs(unittest.TestCase):
         self.assertEqual(done.returncode, 2, done.stderr)
         self.assertRegex(text, r"\[nats-cas\]\S+ \| tuning \| nats 1, `nats` \| 2 of 3 \|")
         self.assertRegex(text, r"\[etcd-revision-decrease\]\S+ † \| held out \| [^|]+ \| not run \|")
-        self.assertIn("- All bugs: found 1 of 32, in a median of 30 s.", text)
+        self.assertIn("- All bugs: found 1 of 33, in a median of 30 s.", text)
         self.assertIn("- Of these, held out: found 0 of 2.", text)
         self.assertNotIn("stale |", text)
         self.assertNotIn(str(self.folder), text)

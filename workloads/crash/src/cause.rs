@@ -187,7 +187,7 @@ impl Cause {
         };
         Self {
             sentence: format!(
-                "the cause is not known: the failing state, at call {}, loses {loss}",
+                "cannot tell the cause: the failing state, at call {}, loses {loss}",
                 cause.point
             ),
             is_reduced: false,

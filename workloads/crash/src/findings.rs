@@ -31,6 +31,9 @@ pub(super) struct FailingStates {
     pub(super) states: u64,
 }
 
+/// The folder, inside a finding's, of the run that shows it.
+pub(super) const TRIAL: &str = "trial";
+
 /// A finding of the judge that needs no crash state, or that the user accepts whatever its state.
 #[derive(Clone)]
 pub(super) struct RunFinding {

@@ -61,8 +61,8 @@ use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
 pub use args::CrashArgs;
-pub use cluster::NO_SCENARIO;
 use cluster::Setup;
+pub use cluster::{LONGEST, NO_SCENARIO};
 use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
 use explore::{Explored, Explorer, LOG_LINES, Plan};
@@ -334,7 +334,7 @@ impl Crash {
             let folder = results::folder_of(dir.path(), place);
             std::fs::create_dir_all(&folder)?;
             if let Some(run) = &finding.run {
-                run.save(&folder.join(saved::TRIAL))?;
+                run.save(&folder.join(findings::TRIAL))?;
             }
         }
         let context = results::Context {

@@ -7,8 +7,8 @@ use ordeal_report::{Escaped, STYLE, document};
 
 use super::cause::{Lost, LostFile, describe};
 use super::explore::Explored;
+use super::findings::TRIAL;
 use super::results::{FindingResult, Summary};
-use super::saved::TRIAL;
 use super::timeline::Timeline;
 
 /// The calls that are drawn before and after a window.

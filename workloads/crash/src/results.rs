@@ -12,10 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::LostFile;
 use super::explore::{Explored, Plan};
-use super::findings::{FailureGroup, RunFinding};
+use super::findings::{FailureGroup, RunFinding, TRIAL};
 use super::names::pattern;
 use super::rounds::COUNTLESS;
-use super::saved::TRIAL;
 use super::scene::{Coverage, Scene};
 use super::subject::Subject;
 use super::workload::{Symptom, Violation};

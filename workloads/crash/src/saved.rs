@@ -11,7 +11,7 @@ use ordeal_model::{Invocation, write_whole};
 use serde::{Deserialize, Serialize};
 
 use super::command::{self, Commands};
-use super::findings::FailureGroup;
+use super::findings::{FailureGroup, TRIAL};
 use super::page;
 use super::recording::CrashState;
 use super::scene::Scene;
@@ -26,8 +26,6 @@ const OUTPUT: &str = "stdin";
 pub(super) const HISTORY: &str = "recording.jsonl";
 /// The file with the calls to its load up to then. Version 2 lacks it.
 pub(super) const CALLS: &str = "load.json";
-/// The folder of the run that shows the finding.
-pub(super) const TRIAL: &str = "trial";
 /// The newest version of the folder's format. Only a cluster's finding needs it, so the others have version 1.
 const FORMAT: u32 = 3;
 /// The folders, below a node's, of its data and of its other files.

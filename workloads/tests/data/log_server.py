@@ -42,7 +42,7 @@ class Handler(socketserver.StreamRequestHandler):
     def set(self, key: str, value: str) -> None:
         if bug == "dies-when-grown" and os.fstat(log).st_size > 300_000:
             os.abort()
-        if is_read_only or bug == "quota" and key not in state and len(state) >= 12:
+        if is_read_only or bug == "quota" and key not in state and len(state) >= 8:
             self.wfile.write(b"-OOM no room\r\n")
             return
         if bug == "busy" and committing.locked():

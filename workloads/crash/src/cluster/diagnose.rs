@@ -297,7 +297,10 @@ impl ClusterExplorer<'_> {
         let mut has_start = true;
         let trigger = if losses.iter().any(|it| it.is_torn()) {
             None
-        } else if lost.is_some() && group.violation.symptom == Symptom::LostWrite {
+        } else if lost.is_some()
+            && group.violation.symptom == Symptom::LostWrite
+            && timeline.is_acknowledged(point)
+        {
             Some(Trigger::Acknowledgement(point))
         } else {
             let failing = failing_prefix(&before, |point| fails(point, losses))?;

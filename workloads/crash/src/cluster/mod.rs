@@ -47,7 +47,7 @@ use state::{ClusterState, Patience};
 use trial::Trials;
 
 /// Without `--budget`, the trials that a pass requires may take this long.
-const LONGEST: Duration = Duration::from_secs(600);
+pub const LONGEST: Duration = Duration::from_secs(600);
 /// How often a replay must recover. Whether a cluster fails may depend on which node wins its election.
 const REPLAYS: usize = 10;
 

@@ -141,7 +141,7 @@ impl<'a> Trials<'a> {
         let mut config = self.recorder.setup.config.clone();
         config.keep_going = false;
         // Only the search for its cause shows whether a lost write is the known one.
-        let is_for_judge = |it: &ordeal_model::KnownBug| it.signature.what != LOST_WRITE;
+        let is_for_judge = |it: &ordeal_model::KnownBug| !it.signature.what.contains(LOST_WRITE);
         config.known_bug.retain(is_for_judge);
         config.system.known_bugs.retain(is_for_judge);
         let limit = match patience {
@@ -184,6 +184,8 @@ fn script(scene: &Scene) -> Script {
 }
 
 const LOST_WRITE: &str = "lost-write";
+/// The judge's other names for a read that lacks an acknowledged write.
+const MISSED_WRITES: [&str; 3] = ["stale-read", "missing-write", "divergence"];
 
 /// Gives a finding of the judge the symptom by which the signatures of `crash` name it.
 fn violation(finding: &Finding, judged: &Judged, dir: &Path) -> Violation {
@@ -200,7 +202,7 @@ fn violation(finding: &Finding, judged: &Judged, dir: &Path) -> Violation {
         Violation::of_assertion(finding, text)
     } else if what == IncidentKind::NoRecovery.name() {
         Violation::new(Symptom::DoesNotOpen, text)
-    } else if what.contains("lost") || what == "stale-read" {
+    } else if what.contains("lost") || MISSED_WRITES.contains(&what) && judged.has_counterexample {
         Violation::new(Symptom::LostWrite, text)
     } else {
         Violation::new(Symptom::WrongData, text)

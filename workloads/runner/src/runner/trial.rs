@@ -69,12 +69,9 @@ impl Trial<'_> {
             let served_early = self.start_nodes(&mut player)?;
             record_undone(&player, crash);
             if await_ready(&player) {
-                // The nodes that started first have been read.
-                let nodes = player.run.cluster.members.iter().map(|it| it.id.clone());
-                let done = Vec::from_iter(nodes.filter(|it| served_early && !self.late.contains(it)));
                 read(
                     &mut player,
-                    &done,
+                    &[],
                     config.least_recovery_limit(),
                     self.is_sampled(config),
                 )?;

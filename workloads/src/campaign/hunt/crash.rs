@@ -237,15 +237,28 @@ impl Planned {
         if !load.has_trials && starts < FEW_WRITES.1 {
             arguments.push(format!("--writes={}", starts.max(FEW_WRITES.0)));
         }
-        (budget >= load.shortest() && starts >= STARTS).then(|| Job {
-            label: format!("{:38}", "crash states"),
-            arguments,
+        let job = Job {
             // A cancelled turn loses all its work, which by then costs more than the wait for its end.
             kept_after: Some(budget / 2),
             // After `within`, a diagnosis may take another budget, and then finish the checks that it has begun.
             timeout: bound(within + budget, self.recovery_limit * 4),
-            store: Some(out.join(FOLDER)),
-            ..Job::default()
+            ..job_of(arguments, out)
+        };
+        (budget >= load.shortest() && starts >= STARTS).then_some(job)
+    }
+
+    /// The turn with which a hunt without `--budget` ends, if it has had none. It takes as long as `crash` does.
+    pub(super) fn last_job(&self, out: &Path) -> Option<Job> {
+        let mut arguments = self
+            .loads
+            .first()
+            .filter(|_| turns(out).is_empty())?
+            .arguments
+            .clone();
+        arguments.push(format!("--seed={}", self.seed));
+        Some(Job {
+            timeout: bound(ordeal_crash::LONGEST * 2, self.recovery_limit * 4),
+            ..job_of(arguments, out)
         })
     }
 
@@ -258,6 +271,15 @@ impl Planned {
         let lines = earlier.lines().take(turns(out).len()).chain([line.as_str()]);
         std::fs::create_dir_all(out.join(FOLDER))?;
         std::fs::write(path, Vec::from_iter(lines).join("\n"))
+    }
+}
+
+fn job_of(arguments: Vec<String>, out: &Path) -> Job {
+    Job {
+        label: format!("{:38}", "crash states"),
+        arguments,
+        store: Some(out.join(FOLDER)),
+        ..Job::default()
     }
 }
 

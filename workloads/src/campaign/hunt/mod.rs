@@ -523,10 +523,11 @@ impl RunningHunt<'_> {
         // The executor learns from a run how many clusters fit beside a turn.
         if !is_first
             && running.iter().all(|it| matches!(it, Pending::Run(..)))
-            && let Some(turn) = self.crash_turn(&search)?
+            && let Some(turn) = self.crash_turn(&search, false)?
         {
             return Ok(Some(turn));
         }
+        let has_ended = running.is_empty();
         let running = Vec::from_iter(running.iter().filter_map(|it| match it {
             Pending::Run(run, since) => Some((&run.0, since.elapsed())),
             Pending::CrashTurn(_) => None,
@@ -551,6 +552,9 @@ impl RunningHunt<'_> {
         if next.is_none() && hunt.args.budget.is_none() {
             next = first_of(search.in_overtime(), search::OVERTIME, None);
         }
+        if next.is_none() && hunt.args.budget.is_none() && has_ended {
+            next = self.crash_turn(&Search::new(&hunt.space, &hunt.args, past, left), true)?;
+        }
         if let Some((_, Pending::Run(run, _))) = &next {
             started::add(self.out, &run.0)?;
         }
@@ -559,18 +563,21 @@ impl RunningHunt<'_> {
             .map_or(Ok(next), Err)
     }
 
-    /// The next turn of the crash states, if one is due. It needs the startup time that the first run measures.
-    fn crash_turn(&self, search: &Search<'_>) -> Result<Option<(Job, Pending)>> {
+    /// The next turn of the crash states, if one is due, or if the hunt `is_over` without one. It needs the startup time
+    /// that the first run measures.
+    fn crash_turn(&self, search: &Search<'_>, is_over: bool) -> Result<Option<(Job, Pending)>> {
         let is_measured = !self.journal.entries().iter().all(Entry::is_broken);
         let now = Moment {
             elapsed: self.elapsed(),
             width: self.width,
             startup: search.pace(self.hunt.space.sizes[0].nodes).startup,
         };
-        let due = self
-            .crash
-            .filter(|it| is_measured && it.is_due(self.out, now.elapsed));
-        let Some((planned, job)) = due.and_then(|it| Some((it, it.job(self.out, now)?))) else {
+        let job = |it: &crash::Planned| match is_over {
+            true => it.last_job(self.out),
+            false => it.job(self.out, now).filter(|_| it.is_due(self.out, now.elapsed)),
+        };
+        let planned = self.crash.filter(|_| is_measured);
+        let Some((planned, job)) = planned.and_then(|it| Some((it, job(it)?))) else {
             return Ok(None);
         };
         (planned.begin(self.out, now)).context("cannot create the folder of the crash states")?;

@@ -510,7 +510,10 @@ fn crash_turn_fits_its_share_and_the_start_of_the_store() {
 fn crash_turns_continue_each_other_until_the_share_is_used() {
     let out = tempfile::tempdir().expect("a folder");
     let (out, hunt) = (out.path(), hunt("--system etcd --budget 10m").expect("valid"));
+    let last = || hunt.crash.as_ref().expect("crash states").last_job(out);
+    assert!(last().is_some_and(|it| !it.arguments.concat().contains("--budget")));
     store_turn(&hunt, out, &cluster_turn(&[]));
+    assert!(last().is_none());
     assert_eq!(crash_turn(&hunt, out, 200, 1, 1), None);
     let second = crash_turn(&hunt, out, 400, 1, 1).expect("a second turn");
     assert!(

@@ -21,6 +21,8 @@ pub struct Judged {
     pub assessment: Assessment,
     /// What went wrong, if there is a finding.
     pub sentence: String,
+    /// Whether the checker has a counterexample.
+    pub has_counterexample: bool,
     /// The first node that exited by itself.
     pub crashed: Option<String>,
 }
@@ -68,6 +70,7 @@ pub fn judge_silently(
     Ok(Judged {
         assessment,
         sentence,
+        has_counterexample: checked.analysis().and_then(violation).is_some(),
         crashed: checked.conduct.crashes.first().map(|(node, _)| node.clone()),
     })
 }
