@@ -48,12 +48,11 @@ fn correct_cluster_passes_in_each_situation_and_its_files_show_the_snapshot_tran
 fn node_that_cannot_start_between_two_calls_is_found_in_a_users_scenario_and_replays() {
     let dir = folder();
     let dir = dir.path();
-    // At this rate, the first snapshot comes after the situation `load`.
-    let system = SYSTEM.replace("rate = 200", "rate = 30");
-    let system = format!("{system}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 120 }}]\n");
+    let system = format!("{SYSTEM}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 400 }}]\n");
+    // The first snapshot comes long after the situation `load`.
     let leftover = (
         "class Raft:\n",
-        "assert not os.path.exists('snapshot.new'), 'a snapshot is half saved'\n\n\nclass Raft:\n",
+        "SNAPSHOT_EVERY = 400\nassert not os.path.exists('snapshot.new'), 'a snapshot is half saved'\n\n\nclass Raft:\n",
     );
     let out = expect(
         dir,
