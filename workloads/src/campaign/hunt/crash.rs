@@ -213,7 +213,11 @@ impl Planned {
     /// because they keep the processors busy, and the classic scenarios find shallow bugs sooner.
     pub(super) fn is_due(&self, out: &Path, elapsed: Duration) -> bool {
         let used = used(out);
-        let delay = self.portion(used) * u32::from(self.is_cluster) * 3 / 2;
+        let delay = if self.is_cluster {
+            self.portion(used) / 2
+        } else {
+            Duration::ZERO
+        };
         elapsed >= used * SHARE + delay
     }
 
