@@ -157,7 +157,13 @@ fn store_outside_its_data_folder_passes_only_if_power_failures_are_excluded() {
 #[ignore = "needs FUSE"]
 fn store_must_start_once_its_full_disk_has_room() {
     let flags = "--scenario full-disk --recovery 1s..3s --seed 1";
-    exits(folder().path(), &format!("run --system {JOURNAL} {flags}"), 0);
+    for variant in ["", ":exits-when-full"] {
+        exits(
+            folder().path(),
+            &format!("run --system {JOURNAL}{variant} {flags}"),
+            0,
+        );
+    }
     let out = exits(
         folder().path(),
         &format!("run --system {JOURNAL}:in-place {flags}"),

@@ -13,6 +13,7 @@ MODE is `sound`, or one of these:
     tired      fails every write from its 60th on
     blind      fails every read from its 60th write on
     in-place   truncates a counter before it rewrites it, and cannot start if that is empty
+    exits-when-full   correct, but exits if it cannot create a file
     lagging    correct for `durable`, but reads show a write only after 2 s
     buffered   keeps its writes in the process, and logs each request to a file that it never syncs
     frozen     is suspended at its fifth write after a restart
@@ -61,6 +62,11 @@ def write(key, value):
         os.kill(os.getpid(), signal.SIGSTOP)
     if MODE == "tired" and writes >= 60:
         return 429, "tired"
+    if MODE == "exits-when-full":
+        try:
+            Path(FOLDER, f"room-{writes}").write_text("room")
+        except OSError:
+            os._exit(1)
     if MODE == "in-place":
         COUNTER.write_text(str(writes))
     if MODE == "buffered":

@@ -126,6 +126,13 @@ impl FaultLog {
             interval.record.family = family;
             interval.record.description += &format!(", because {why}");
         }
+        // A full disk may make an action fail, or end a node before its kill. Neither is a missed fault.
+        let is_full = self
+            .active()
+            .any(|it| it.record.plain_family() == "disk-full" && it.record.bit);
+        if is_full && ["kill", "action"].contains(&interval.record.kind.as_str()) {
+            interval.record.bit = true;
+        }
         // An operator action is recorded only when it ends, and a hold may be recorded late too. Insert such a fault
         // before the faults that started while it ran, so that the list stays in order of start time.
         let is_recorded_late = interval.action.is_some() || interval.record.kind == "hold";

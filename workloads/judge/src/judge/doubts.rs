@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker::history::{History, Nanos, Operation};
-use ordeal_model::{Doubt, DoubtKind, EXERCISE, is_elsewhere, is_rejection, reply_status};
+use ordeal_model::{Doubt, DoubtKind, EXERCISE, ErrorCode, is_elsewhere, is_rejection, reply_status};
 
 use super::recovery::FEWEST_FAILURES;
 use crate::analysis::operations::{has_result, mutates};
@@ -48,8 +48,10 @@ fn stopped_serving(history: &History, conduct: &Conduct) -> Option<Doubt> {
     }
     let load = || (history.operations()).filter(|it| it.invoked_at().0 < conduct.load_end_ns);
     let of_writes = Ending::of(history, load().filter(|it| mutates(*it)));
-    // A brief run of failures is usual only in a store that has had failures before.
-    let of_writes = of_writes.filter(|it| it.is_long || !it.has_failed_before);
+    // A brief run of failures is usual only in a store that has had failures before, or in a race between clients.
+    let is_usual =
+        |it: &Ending<'_>| it.has_failed_before || ErrorCode::of(it.error) == Some(ErrorCode::InVain);
+    let of_writes = of_writes.filter(|it| it.is_long || !is_usual(it));
     let of_function = |f| {
         Some((
             f,
