@@ -16,7 +16,7 @@ const REPEATS: usize = 3;
 /// How many of the files with unsynced data, the latest ones, distinguish two points.
 const EXPOSED_FILES: usize = 3;
 /// The size of the disk's pages, in bytes.
-const PAGE: usize = 4096;
+pub(super) const PAGE: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Points {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use nemesis::disk::Image;
+use nemesis::disk::{Deviation, Image};
 use ordeal_model::{Doubt, DoubtKind, Grade, RunDir};
 use ordeal_runner::Judged;
 use parking_lot::Mutex;
@@ -221,6 +221,10 @@ impl<'a> ClusterExplorer<'a> {
         self.can_screen = restarter.screen(&state, self.opening)?.is_none();
         let notes = [
             (
+                !self.order.sites.iter().any(|it| it.can_tear),
+                "not tested, because no recorded write crosses a page: torn writes; --scenario none has larger values",
+            ),
+            (
                 !self.can_screen,
                 "a node exits without its peers, so each state needed the whole cluster",
             ),
@@ -373,6 +377,15 @@ impl<'a> ClusterExplorer<'a> {
                 .states(&choices)
                 .chain(Round::SomeTears.states(&choices))
                 .collect(),
+            Losses::Torn => {
+                let written = self.plan.timeline.call(point).inode;
+                let is_tail = |it: &&Loss| {
+                    it.node == node
+                        && matches!(it.deviation, Deviation::Tail { inode, .. } if Some(inode) == written)
+                };
+                let last = choices.iter().flatten().rfind(is_tail);
+                last.map(|it| vec![*it]).into_iter().collect()
+            }
             Losses::Everything => vec![likeliest.last().unwrap_or_default()],
             _ => likeliest.collect(),
         }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::Path;
 
 use anyhow::Result;
-use nemesis::disk::TracedCall;
 use ordeal_model::write_whole;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
@@ -13,7 +12,7 @@ use rand::seq::SliceRandom;
 
 use super::record::ClusterRecord;
 use crate::names::pattern;
-use crate::points::Points;
+use crate::points::{PAGE, Points};
 use crate::timeline::Timeline;
 
 /// The file that counts the checked points of each kind, so that a later exploration can go on from there.
@@ -24,6 +23,9 @@ const WINDOW: usize = 12;
 const RARE: usize = 3;
 /// A node lags if another has made this many calls since its own last one.
 const LAGGING: usize = 40;
+
+/// A pass requires a power failure after this many acknowledgements of each kind of write.
+const EXPOSURES: usize = 2;
 
 /// Which states of a point are meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub(super) enum Losses {
     Everything,
     /// The one that loses this call's change of names, at the last instant at which a power failure can.
     LastInstant,
+    /// The one in which this call's write lacks its last page.
+    Torn,
 }
 
 /// A place in [`Order::sites`], and the states to check there.
@@ -61,6 +65,8 @@ pub(super) struct Site {
     is_subject: bool,
     /// Whether it is the likeliest point to lose an acknowledged write of some kind.
     is_exposed: bool,
+    /// Whether it ends a write to more than one page.
+    pub(super) can_tear: bool,
     /// How often that rarest call was made.
     rarity: usize,
     changes_names: bool,
@@ -175,9 +181,13 @@ impl Order {
         let (deletions, renames): (Vec<_>, Vec<_>) = moves
             .into_iter()
             .partition(|(_, it)| it.shape.starts_with("unlink"));
+        // Each kind of file gets a torn write, if the recording has one that can tear.
+        let tearable = sites.iter().enumerate().rev().filter(|(_, it)| it.can_tear);
+        let tears = BTreeMap::from_iter(tearable.map(|(place, it)| (&it.shape, (place, Losses::Torn))));
         let required = [
             tasks(&renames, Losses::LastInstant),
             outages.into_iter().map(|it| (it, Losses::Everything)).collect(),
+            tears.into_values().collect(),
             tasks(&renames, Losses::Nothing),
             tasks(&creations, Losses::Nothing),
             tasks(&deletions, Losses::LastInstant),
@@ -292,6 +302,7 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
                 naming: naming.map(|it| format!("{it}, in {place}")),
                 is_subject,
                 is_exposed: false,
+                can_tear: spans_pages(timeline, *point),
                 rarity,
                 changes_names: changes_names(shape),
                 is_acknowledged: timeline.is_acknowledged(*point),
@@ -303,27 +314,44 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
     sites
 }
 
-/// For each kind of write, marks the acknowledgement during whose request the fewest nodes have synced. Other requests
-/// soon sync what a write has left unsynced, so only a power failure at such a point shows it.
+fn spans_pages(timeline: &Timeline<'_>, point: usize) -> bool {
+    let (node, call) = &timeline.calls[point - 1];
+    let previous = timeline.calls[..point - 1]
+        .iter()
+        .rfind(|(other, _)| other == node);
+    call.verb == "write" && (call.bytes > PAGE || previous.is_some_and(|(_, it)| it.is_split))
+}
+
+/// For each kind of write, marks the acknowledgements at which it is likeliest to be unsynced, and its loss to show. Other
+/// requests soon sync what a write has left unsynced, so only a power failure at such a point shows it.
 fn mark_exposures(sites: &mut [Site], timeline: &Timeline<'_>, record: &ClusterRecord) {
     let places = HashMap::<_, _>::from_iter(sites.iter().enumerate().map(|(place, it)| (it.point, place)));
-    let mut best = BTreeMap::new();
-    for write in &record.writes {
-        let (from, to) = (
-            timeline.point_of(write.during.start),
-            timeline.point_of(write.during.end),
-        );
+    let mut kinds = BTreeMap::<_, Vec<_>>::new();
+    // The loss of a delete shows only if its key had a value.
+    for write in record
+        .writes
+        .iter()
+        .filter(|it| it.kind.1 || it.kind.0 != "delete")
+    {
+        let to = timeline.point_of(write.during.end);
         let Some(place) = places.get(&to) else { continue };
-        let nodes = |has: fn(&TracedCall) -> bool| {
-            let calls = timeline.calls[from..to].iter().filter(|(_, call)| has(call));
-            BTreeSet::from_iter(calls.map(|(node, _)| node)).len()
+        let calls = &timeline.calls[timeline.point_of(write.during.start)..to];
+        let syncing = BTreeSet::from_iter(calls.iter().filter(|(_, it)| it.is_sync).map(|(node, _)| node));
+        let unsynced = |node: usize| {
+            let own = calls.iter().rev().filter(|(other, _)| *other == node);
+            own.take_while(|(_, it)| !it.is_sync)
+                .filter(|(_, it)| it.bytes > 0)
+                .count()
         };
-        let exposure = (Reverse(nodes(|it| it.is_sync)), nodes(|it| it.bytes > 0));
-        let most = best.entry(&write.kind).or_insert((exposure, *place));
-        *most = (*most).max((exposure, *place));
+        let unsynced: usize = (0..timeline.nodes()).map(unsynced).sum();
+        let rank = (unsynced == 0, !write.is_alone, syncing.len(), Reverse(unsynced));
+        kinds.entry(&write.kind).or_default().push((rank, *place));
     }
-    for ((f, had_value), (_, place)) in best {
-        sites[place].is_exposed |= *had_value || f != "delete";
+    for mut candidates in kinds.into_values() {
+        candidates.sort_unstable();
+        for (_, place) in candidates.into_iter().take(EXPOSURES) {
+            sites[place].is_exposed = true;
+        }
     }
 }
 
@@ -343,6 +371,7 @@ mod tests {
             naming: None,
             is_subject: true,
             is_exposed: false,
+            can_tear: false,
             rarity,
             changes_names: false,
             is_degraded: point == 7,

@@ -1,12 +1,12 @@
 //! Records the calls of all nodes while the scripts of the situations run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use checker::history::{History, Nanos, Outcome, Value};
+use checker::history::{History, Nanos, OpId, Outcome, Value};
 use nemesis::backend::lab::{LabHandle, MAX_NODES, NodeSpec};
 use nemesis::disk::{Image, Trace};
 use nemesis::fault::MembershipChange;
@@ -67,6 +67,8 @@ pub(super) struct Acknowledged {
     /// Its operation, and whether it changes a key that has a value.
     pub(super) kind: (String, bool),
     pub(super) during: Range<Instant>,
+    /// Whether no other write to its key overlaps it. One that does could explain its loss.
+    pub(super) is_alone: bool,
 }
 
 pub(super) struct ClusterRecord {
@@ -421,6 +423,7 @@ fn digests(dirs: &[Image]) -> Vec<u64> {
 fn acknowledged_writes(history: &History, player: &Player<'_>) -> Vec<Acknowledged> {
     let mut present = BTreeSet::new();
     let mut writes = Vec::new();
+    let overlapping = overlapping_writes(history);
     for operation in history.operations() {
         let is_acknowledged = operation.outcome() == Outcome::Ok && mutates(operation);
         let Some(end) = operation.completed_at().filter(|_| is_acknowledged) else {
@@ -433,9 +436,25 @@ fn acknowledged_writes(history: &History, player: &Player<'_>) -> Vec<Acknowledg
         writes.push(Acknowledged {
             kind: (operation.f().to_owned(), had_value),
             during: player.instant(operation.invoked_at())..player.instant(end),
+            is_alone: !overlapping.contains(&operation.id()),
         });
     }
     writes
+}
+
+/// The writes that overlap another one on the same key, unless that has failed.
+fn overlapping_writes(history: &History) -> HashSet<OpId> {
+    let (mut overlapping, mut latest) = (HashSet::new(), HashMap::new());
+    for write in (history.operations()).filter(|it| mutates(*it) && it.outcome() != Outcome::Fail) {
+        let end = write.completed_at().filter(|_| write.outcome() == Outcome::Ok);
+        let own = (end.unwrap_or(Nanos(u64::MAX)), write.id());
+        let last = latest.entry(write.key()).or_insert((Nanos(0), write.id()));
+        if last.0 > write.invoked_at() {
+            overlapping.extend([last.1, write.id()]);
+        }
+        *last = own.max(*last);
+    }
+    overlapping
 }
 
 fn take_traces(player: &Player<'_>) -> Result<Vec<Trace>> {

@@ -28,6 +28,9 @@ const WRITES: usize = 10;
 /// The control of a stall gets this many writes more than the recording had, since a trial goes on after its crash.
 const CONTROL_MARGIN: usize = 500;
 
+/// The most keys that follow the logs of a failed trial.
+const LISTED_KEYS: usize = 200;
+
 /// What all trials of one recording share.
 pub(super) struct Trials<'a> {
     recorder: Recorder<'a>,
@@ -133,6 +136,10 @@ impl<'a> Trials<'a> {
             std::fs::remove_dir_all(dir.join(node.as_str()).join(DATA))?;
             tried.log += &log_tail(dir, node.as_str());
         }
+        if !judged.missed_keys.is_empty() {
+            let keys = Vec::from_iter(judged.missed_keys.iter().take(LISTED_KEYS).map(String::as_str));
+            tried.log += &format!("reads missed writes to these keys: {}\n", keys.join(", "));
+        }
         tried.folder = Some(Image::load(dir, &[])?);
         Ok(Tried { judged, ..tried })
     }
@@ -202,7 +209,7 @@ fn violation(finding: &Finding, judged: &Judged, dir: &Path) -> Violation {
         Violation::of_assertion(finding, text)
     } else if what == IncidentKind::NoRecovery.name() {
         Violation::new(Symptom::DoesNotOpen, text)
-    } else if what.contains("lost") || MISSED_WRITES.contains(&what) && judged.has_counterexample {
+    } else if what.contains("lost") || MISSED_WRITES.contains(&what) && !judged.missed_keys.is_empty() {
         Violation::new(Symptom::LostWrite, text)
     } else {
         Violation::new(Symptom::WrongData, text)

@@ -1,5 +1,7 @@
 //! Has a run judged, performs the controls that the judge asks for, and gathers what the reports show.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use ordeal_judge::{Checked, Exercised, Judgement, Request, RunMetadata, Timeline, node_log, violation};
 use ordeal_model::Script;
@@ -16,6 +18,8 @@ pub(super) struct Examined<'a> {
     /// For the workload `exercise`, the script of each finding.
     pub(super) scripts: Vec<Script>,
     pub(super) anomalies: Vec<AnomalyRecord>,
+    /// The keys of the acknowledged writes that a read has missed.
+    pub(super) missed_keys: BTreeSet<String>,
     pub(super) details: Details,
 }
 
@@ -53,6 +57,10 @@ fn explain<'a>(checked: &'a Checked<'a>, judgement: &Judgement<'_>) -> Result<Ex
         ..Details::default()
     };
     // Reading the logs is slow, so skip it unless something went wrong.
+    let missed = judgement.failure.iter().flat_map(|it| &it.run.missed);
+    let missed_keys = missed
+        .filter_map(|it| Some(it.write.key()?.to_string()))
+        .collect();
     if judgement.failure.is_some() || !doubts.is_empty() {
         let failed_at = checked.analysis().and_then(violation).map(|(_, at)| at);
         let digest = |node: &String| {
@@ -87,6 +95,7 @@ fn explain<'a>(checked: &'a Checked<'a>, judgement: &Judgement<'_>) -> Result<Ex
         .iter()
         .flat_map(|it| findings.iter().map(|finding| it.script(finding)));
     Ok(Examined {
+        missed_keys,
         checked,
         metadata,
         scripts: scripts.collect(),

@@ -52,6 +52,7 @@ pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined<'_>, 
         anomalies,
         details,
         scripts,
+        ..
     } = examined;
     let (conduct, coverage, assessment) = (&checked.conduct, &checked.coverage, &details.assessment);
     for (index, script) in scripts.iter().enumerate() {

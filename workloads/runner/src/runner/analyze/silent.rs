@@ -1,5 +1,6 @@
 //! Has the judge decide a run that is one of many in this process, such as the trial of a crash state.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ pub struct Judged {
     pub assessment: Assessment,
     /// What went wrong, if there is a finding.
     pub sentence: String,
-    /// Whether the checker has a counterexample.
-    pub has_counterexample: bool,
+    /// The keys of the acknowledged writes that a read has missed.
+    pub missed_keys: BTreeSet<String>,
     /// The first node that exited by itself.
     pub crashed: Option<String>,
 }
@@ -70,7 +71,7 @@ pub fn judge_silently(
     Ok(Judged {
         assessment,
         sentence,
-        has_counterexample: checked.analysis().and_then(violation).is_some(),
+        missed_keys: examined.missed_keys,
         crashed: checked.conduct.crashes.first().map(|(node, _)| node.clone()),
     })
 }
