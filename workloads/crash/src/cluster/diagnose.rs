@@ -167,7 +167,16 @@ impl ClusterExplorer<'_> {
         {
             group = killed;
         }
-        let cause = self.cause(&group, |point, losses| fails(restarter, point, losses))?;
+        let mut cause = self.cause(&group, |point, losses| fails(restarter, point, losses))?;
+        // So may a kill where the loss begins to do harm, if the lost calls only follow that one.
+        if !cause.state.is_empty()
+            && cause.harmful_from < cause.point
+            && fails(restarter, cause.harmful_from, &[])?
+            && let Some((killed, _)) = self.confirm(restarter, cause.harmful_from, &[])?
+        {
+            group = killed;
+            cause = self.cause(&group, |point, losses| fails(restarter, point, losses))?;
+        }
         group.after = found_after;
         self.add(group, cause, suspicion, began);
         Ok(())
