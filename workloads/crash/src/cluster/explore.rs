@@ -222,7 +222,7 @@ impl<'a> ClusterExplorer<'a> {
         let notes = [
             (
                 !self.order.sites.iter().any(|it| it.can_tear),
-                "not tested, because no recorded write crosses a page: torn writes; --scenario none has larger values",
+                "not tested, because no recorded write crosses a page: torn writes; use --scenario none, without --workload",
             ),
             (
                 !self.can_screen,

@@ -331,7 +331,7 @@ fn mark_exposures(sites: &mut [Site], timeline: &Timeline<'_>, record: &ClusterR
     for write in record
         .writes
         .iter()
-        .filter(|it| it.kind.1 || it.kind.0 != "delete")
+        .filter(|it| it.had_value || it.function != "delete")
     {
         let to = timeline.point_of(write.during.end);
         let Some(place) = places.get(&to) else { continue };
@@ -345,7 +345,10 @@ fn mark_exposures(sites: &mut [Site], timeline: &Timeline<'_>, record: &ClusterR
         };
         let unsynced: usize = (0..timeline.nodes()).map(unsynced).sum();
         let rank = (unsynced == 0, !write.is_alone, syncing.len(), Reverse(unsynced));
-        kinds.entry(&write.kind).or_default().push((rank, *place));
+        kinds
+            .entry((&write.function, write.had_value))
+            .or_default()
+            .push((rank, *place));
     }
     for mut candidates in kinds.into_values() {
         candidates.sort_unstable();

@@ -64,8 +64,9 @@ impl Episode {
 
 /// An acknowledged write of the recording.
 pub(super) struct Acknowledged {
-    /// Its operation, and whether it changes a key that has a value.
-    pub(super) kind: (String, bool),
+    pub(super) function: String,
+    /// Whether it changes a key that has a value.
+    pub(super) had_value: bool,
     pub(super) during: Range<Instant>,
     /// Whether no other write to its key overlaps it. One that does could explain its loss.
     pub(super) is_alone: bool,
@@ -434,7 +435,8 @@ fn acknowledged_writes(history: &History, player: &Player<'_>) -> Vec<Acknowledg
             _ => !present.insert(operation.key()),
         };
         writes.push(Acknowledged {
-            kind: (operation.f().to_owned(), had_value),
+            function: operation.f().to_owned(),
+            had_value,
             during: player.instant(operation.invoked_at())..player.instant(end),
             is_alone: !overlapping.contains(&operation.id()),
         });

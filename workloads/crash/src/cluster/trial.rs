@@ -191,8 +191,6 @@ fn script(scene: &Scene) -> Script {
 }
 
 const LOST_WRITE: &str = "lost-write";
-/// The judge's other names for a read that lacks an acknowledged write.
-const MISSED_WRITES: [&str; 3] = ["stale-read", "missing-write", "divergence"];
 
 /// Gives a finding of the judge the symptom by which the signatures of `crash` name it.
 fn violation(finding: &Finding, judged: &Judged, dir: &Path) -> Violation {
@@ -209,7 +207,7 @@ fn violation(finding: &Finding, judged: &Judged, dir: &Path) -> Violation {
         Violation::of_assertion(finding, text)
     } else if what == IncidentKind::NoRecovery.name() {
         Violation::new(Symptom::DoesNotOpen, text)
-    } else if what.contains("lost") || MISSED_WRITES.contains(&what) && !judged.missed_keys.is_empty() {
+    } else if what.contains("lost") || !judged.missed_keys.is_empty() {
         Violation::new(Symptom::LostWrite, text)
     } else {
         Violation::new(Symptom::WrongData, text)

@@ -12,6 +12,16 @@ use serde::Serialize;
 
 use super::events::{Entry, Note};
 
+/// How the C library, runtimes and SQLite word the errors `ENOSPC` and `EDQUOT`.
+pub(crate) const NO_SPACE: [&str; 6] = [
+    "no space left on device",
+    "enospc",
+    "disk quota exceeded",
+    "edquot",
+    "disk is full",
+    "disk full",
+];
+
 /// The record of one fault in a run.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct FaultRecord {
@@ -120,19 +130,27 @@ impl FaultLog {
         None
     }
 
+    /// Whether a full disk has made this action fail, or may have ended the nodes of this kill before it. Neither is a
+    /// missed fault.
+    fn has_met_full_disk(&self, fault: &FaultRecord) -> bool {
+        let active = self.active().map(|it| &it.record);
+        let full = active.filter(|it| it.plain_family() == "disk-full" && it.bit);
+        let full = BTreeSet::from_iter(full.flat_map(|it| &it.nodes));
+        match fault.kind.as_str() {
+            _ if full.is_empty() => false,
+            "kill" => !fault.nodes.is_empty() && fault.nodes.iter().all(|it| full.contains(it)),
+            "action" => NO_SPACE.iter().any(|it| fault.seen.to_lowercase().contains(it)),
+            _ => false,
+        }
+    }
+
     /// Adds a fault, and returns its index.
     fn push(&mut self, mut interval: Interval) -> usize {
         if let Some((family, why)) = self.trigger.take() {
             interval.record.family = family;
             interval.record.description += &format!(", because {why}");
         }
-        // A full disk may make an action fail, or end a node before its kill. Neither is a missed fault.
-        let is_full = self
-            .active()
-            .any(|it| it.record.plain_family() == "disk-full" && it.record.bit);
-        if is_full && ["kill", "action"].contains(&interval.record.kind.as_str()) {
-            interval.record.bit = true;
-        }
+        interval.record.bit |= self.has_met_full_disk(&interval.record);
         // An operator action is recorded only when it ends, and a hold may be recorded late too. Insert such a fault
         // before the faults that started while it ran, so that the list stays in order of start time.
         let is_recorded_late = interval.action.is_some() || interval.record.kind == "hold";

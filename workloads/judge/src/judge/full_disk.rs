@@ -6,17 +6,8 @@ use ordeal_model::{Doubt, DoubtKind, EARLIER_ERROR, IncidentKind};
 use super::incident::Incident;
 use crate::analysis::Conduct;
 use crate::analysis::events::DISK_FULL;
+use crate::analysis::faults::NO_SPACE;
 use crate::logs::is_warning;
-
-/// How the C library, runtimes and SQLite word the errors `ENOSPC` and `EDQUOT`.
-const NO_SPACE: [&str; 6] = [
-    "no space left on device",
-    "enospc",
-    "disk quota exceeded",
-    "edquot",
-    "disk is full",
-    "disk full",
-];
 
 /// Replaces each crash or failed check that comes from a lack of real disk space by a doubt.
 pub(super) fn remove_failures(

@@ -142,7 +142,8 @@ pub fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
 fn excuse(conduct: &Conduct, coverage: &Coverage) -> Option<&'static str> {
     // After a full disk, room and a restart are all the repair that a store may need.
     let is_repaired = |fault: &FaultRecord| {
-        let kills = conduct.faults.iter().filter(|it| it.applied && it.kind == "kill");
+        // The end of a kill restarts its nodes, even those that had already exited.
+        let kills = conduct.faults.iter().filter(|it| it.kind == "kill");
         let later = kills.filter(|it| fault.to_ns.is_some() && it.to_ns >= fault.to_ns);
         let restarted = BTreeSet::from_iter(later.flat_map(|it| &it.nodes));
         let has_restarted = !restarted.is_empty() && fault.nodes.iter().all(|it| restarted.contains(it));
