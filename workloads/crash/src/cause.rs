@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use nemesis::disk::TracedCall;
+use ordeal_judge::crash_state::Violation;
 use serde::{Deserialize, Serialize};
 
 use super::injection::{DiskError, Site};
 use super::names::pattern;
 use super::timeline::{Disks, Loss, Timeline};
-use super::workload::Violation;
 
 /// The most losses that are listed of one state.
 const LISTED: usize = 8;

@@ -1,4 +1,4 @@
-//! Any command as the subject: `--run` is the load, its output the acknowledgements, and `--check` the oracle.
+//! Any command as the subject: `--run` is the load, its output the acknowledgements, and `--check` tests each state.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs::{self, File};
@@ -16,6 +16,7 @@ use nemesis::fault::node::EndStatus;
 use nemesis::os::search_path::{find_file, path_folders};
 use nemesis::{Backend, NodeId, NodeState};
 use nix::sys::stat::Mode;
+use ordeal_judge::crash_state::{Failure, Violation, words};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -25,12 +26,10 @@ use super::recording::{CrashState, LIMIT, Load, Recording};
 use super::stacks::Tracer;
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester, with_quote};
 use super::timeline::Timeline;
-use super::workload::{CheckFailure, Symptom, Violation};
 use nemesis::backend::lab::Launch;
 use nemesis::os::shell::quoted;
-use ordeal_judge::ExitLog;
 use ordeal_model::program_copy::with_its_kind;
-use ordeal_model::{RunDir, Signature, is_separator};
+use ordeal_model::{RunDir, is_separator};
 use ordeal_runner::RECOVERY_LIMIT;
 
 /// What `crash.json` and `finding.json` give as the system.
@@ -412,11 +411,6 @@ fn exposed_files(timeline: &Timeline<'_>) -> Vec<u64> {
     Vec::from_iter(exposed)
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c| is_separator(c) || "[]{}`".contains(c))
-        .map(|word| word.trim_end_matches('.'))
-}
-
 /// The names that the command gave to files, and the words in which the lines of its output differ.
 fn data_words(timeline: &Timeline<'_>) -> HashSet<String> {
     let output = timeline.recording.load.output.concat();
@@ -424,20 +418,6 @@ fn data_words(timeline: &Timeline<'_>) -> HashSet<String> {
     let mut printed = HashSet::<_>::from_iter(words(&output));
     printed.retain(|word| !output.lines().all(|line| line.contains(word)));
     timeline.new_names().chain(printed).map(str::to_owned).collect()
-}
-
-/// The words of an error message, with placeholders for numbers, paths, quoted values and `data`.
-pub(super) fn constant_words(line: &str, data: Option<&HashSet<String>>) -> String {
-    let quoted = regex_lite::Regex::new(r#"(^|[\s(\[{=])b?('[^']*'|"[^"]*")"#).expect("valid");
-    let line = quoted.replace_all(line, " * ");
-    let is_data = |word: &str| {
-        !word.is_empty() && !word.contains(char::is_numeric) && data.is_some_and(|data| data.contains(word))
-    };
-    let kept = Vec::from_iter(words(&line).map(|word| if is_data(word) { "*" } else { word }));
-    Signature::new("")
-        .with_message(&kept.join(" "))
-        .line
-        .unwrap_or_default()
 }
 
 impl Tester for Shell<'_> {
@@ -512,18 +492,14 @@ impl Tester for Shell<'_> {
             let Some(status) = self.check(&state.data[0], input, limit)? else {
                 return Ok(None);
             };
-            let line = ExitLog::read(&self.dir.join("node.log"))
-                .and_then(ExitLog::line)
-                .unwrap_or_default();
-            let words = constant_words(&line, subject.data_words.get());
-            Ok(Some(Violation {
-                symptom: Symptom::CheckFailed,
-                text: format!("the check {}", self.quote(status.clone())),
-                is_delayed: false,
-                has_exited: false,
-                request: None,
-                check: Some(CheckFailure { status, line, words }),
-            }))
+            let quote = self.quote(status.clone());
+            let log = self.dir.join("node.log");
+            Ok(Violation::of(Failure::of_check(
+                status,
+                quote,
+                &log,
+                subject.data_words.get(),
+            )))
         })
     }
 
@@ -536,23 +512,5 @@ impl Tester for Shell<'_> {
             .filter(|line| line != nemesis::os::node_log::RESTART_LINE)
             .map(|line| ordeal_model::redact(&line) + "\n")
             .collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn message_of_a_check_loses_its_data() {
-        let data = ["seg_qwerty", "alice"].map(String::from).into();
-        for (line, words) in [
-            ("cannot read seg_qwerty.", "cannot read *"),
-            ("user alice: 3 rows are lost", "user * rows are lost"),
-            (
-                "ValueError: bad record b'pa' in [\"x y\"]",
-                "ValueError bad record * in *",
-            ),
-        ] {
-            assert_eq!(super::constant_words(line, Some(&data)), words);
-        }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use ordeal_judge::crash_state::Symptom;
 use parking_lot::Mutex;
 
 use super::cause::Cause;
@@ -17,7 +18,6 @@ use super::recording::{Load, Recording};
 use super::stacks::{Stack, Tracer};
 use super::subject::{Attempt, Tester};
 use super::timeline::Timeline;
-use super::workload::Symptom;
 use super::{LEAST_RERUN, sites};
 
 /// A command may take at least this much longer than three times its duration without an error.

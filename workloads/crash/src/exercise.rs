@@ -5,9 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
 use checker::history::Value;
-use ordeal_model::{Change, DUMP, Dump, Durability, Invocation, Owner, REQUEST, Sequences, abridged};
+use ordeal_judge::crash_state::{Observed, Past, Read, Rule};
+use ordeal_model::{DUMP, Invocation, Owner, REQUEST, Sequences, abridged};
 
-use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
+use super::workload::{Step, Workload};
 
 /// The number of the only round, and how many sets of keys it has. Further sequences use them again.
 pub(super) const ROUND: (usize, usize) = (1, 30);
@@ -59,71 +60,6 @@ impl Exercise {
     }
 }
 
-fn changes(from: &Value, to: &Value) -> Vec<Change> {
-    let [from, to] = [from, to].map(|value| {
-        let mut dump = Dump::default();
-        dump.advance(&value.to_json());
-        dump
-    });
-    from.changes(&to)
-}
-
-/// A field in which two recorded dumps differ.
-pub(super) fn change(from: &Value, to: &Value) -> Option<Change> {
-    changes(from, to).into_iter().next()
-}
-
-/// Whether any of the changes affects `path` itself, one of its descendants or one of its ancestors.
-fn touches(changes: &[Change], path: &str) -> bool {
-    changes.iter().any(|it| {
-        it.path
-            .split('/')
-            .zip(path.split('/'))
-            .all(|(own, other)| own == other)
-    })
-}
-
-/// Whether `write` acts on the keys that `path` belongs to. Always true if `path` belongs to no key.
-fn is_related(write: &Invocation, path: &str) -> bool {
-    Owner::of(path).is_none_or(|owner| owner.prefix() == write.key)
-}
-
-/// Explains a dump, `found`, that matches no state that the store ever had. Returns a field in which it differs from
-/// `dumps[last]`, and the index of the write to blame. If the only such fields are those that the interrupted write
-/// (`last + 1`) changes, that write is blamed. Otherwise the blame goes to the write whose effect on the field is
-/// missing, or else to the last write that changed the field.
-fn blame(
-    writes: &[Invocation],
-    dumps: &[Value],
-    last: usize,
-    found: &Value,
-) -> Option<(Change, Option<usize>)> {
-    let wrong = changes(&dumps[last], found);
-    let interrupted = dumps
-        .get(last + 1)
-        .map(|it| changes(&dumps[last], it))
-        .unwrap_or_default();
-    let Some(change) = wrong.iter().find(|it| !touches(&interrupted, &it.path)) else {
-        return Some((wrong.into_iter().next()?, Some(last + 1)));
-    };
-    let differs = |from: &Value, to: &Value| from != to && touches(&changes(from, to), &change.path);
-    let related = (1..=last)
-        .rev()
-        .filter(|it| is_related(&writes[*it], &change.path));
-    // Stop after a few matching writes, because each comparison reads a whole dump.
-    let changers = Vec::from_iter(
-        related
-            .filter(|it| differs(&dumps[it - 1], &dumps[*it]))
-            .take(OFTEN),
-    );
-    let missing = changers.iter().find(|it| !differs(&dumps[**it - 1], found));
-    Some((change.clone(), missing.or(changers.first()).copied()))
-}
-
-fn violation(symptom: Symptom, what: &str, Change { path, from, to }: Change) -> Violation {
-    Violation::new(symptom, format!("{what}: {path} was {from}, and is now {to}"))
-}
-
 impl Workload for Exercise {
     /// The first write is only a dump, so that the state before the first request is known.
     fn draw_from(&self, mut sequences: Sequences) {
@@ -170,66 +106,9 @@ impl Workload for Exercise {
         Ok(vec![(DUMP, String::new(), Value::Nil)])
     }
 
-    fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
-        // A request that timed out has no dump, so any state may be its effect.
-        let (Some(last), Some(dumps), [(_, found)]) = (
-            past.acknowledged.checked_sub(1),
-            past.results.get(..past.writes.len()),
-            &recovered[..],
-        ) else {
-            return Ok(None);
-        };
-        let (symptom, what, blamed) = match (dumps.iter().rposition(|it| it == found), promise) {
-            (_, Durability::Opens) | (Some(_), Durability::Prefix) => return Ok(None),
-            (Some(place), _) if place >= last => return Ok(None),
-            (Some(place), _) => {
-                let (lost, mut wrong) = (changes(found, &dumps[place + 1]), changes(&dumps[last], found));
-                wrong.sort_by_key(|it| !touches(&lost, &it.path));
-                let blamed = wrong.into_iter().next().map(|it| (it, Some(place + 1)));
-                (Symptom::LostWrite, "the dump is an earlier one", blamed)
-            }
-            (None, _) => (
-                Symptom::WrongData,
-                "the dump is neither the one before the last request nor the one after it",
-                blame(past.writes, dumps, last, found),
-            ),
-        };
-        Ok(blamed.map(|(change, place)| {
-            let texts = past.writes.iter().filter(|it| is_related(it, &change.path));
-            let texts = Vec::from_iter(
-                texts.filter_map(|it| Some(abridged(&it.value.as_str()?.replace("{prefix}", &it.key)))),
-            );
-            let unowned = Owner::of(&change.path).is_none().then(|| change.field());
-            let mut violation = violation(symptom, what, change);
-            violation.request = place.and_then(|it| self.name(&past.writes[it])).cloned();
-            violation.text.extend(
-                violation
-                    .request
-                    .iter()
-                    .map(|it| format!(". It was written by `{it}`")),
-            );
-            violation.text += &format!(
-                ". Its last requests: {}",
-                texts[texts.len().saturating_sub(4)..].join("; ")
-            );
-            if let Some(field) = unowned.filter(|_| !dumps.contains(found)) {
-                violation.text +=
-                    &format!(". If a restart may change \"{field}\", add it to `ignore` of [exercise]");
-            }
-            violation
-        }))
-    }
-
-    fn check_again(
-        &self,
-        _: Past<'_>,
-        (recovered, again): (&Observed, &Observed),
-        _: &[Invocation],
-        promise: Durability,
-    ) -> Option<Violation> {
-        let change =
-            change(&recovered.first()?.1, &again.first()?.1).filter(|_| promise != Durability::Opens)?;
-        Some(violation(Symptom::WrongData, "the dump has changed", change))
+    fn rule(&self) -> Rule<'_> {
+        static UNNAMED: BTreeMap<String, String> = BTreeMap::new();
+        Rule::Dumps(self.names.get().unwrap_or(&UNNAMED))
     }
 
     fn doubt(&self, past: Past<'_>, _found: &Observed) -> Result<Option<String>> {
@@ -249,7 +128,8 @@ impl Workload for Exercise {
 
 #[cfg(test)]
 mod tests {
-    use ordeal_model::DumpRules;
+    use ordeal_judge::crash_state::Seen;
+    use ordeal_model::{Dump, DumpRules, Durability};
     use serde_json::{Value as Json, json};
 
     use super::*;
@@ -308,10 +188,12 @@ mod tests {
             ),
             (json!({"value": "AB", "label": 1, "to": 1}), Some("move")),
         ] {
-            let observed = vec![((DUMP, String::new(), Value::Nil), dump(&recovered))];
-            let violation = exercise
-                .check(past, &observed, Durability::Acknowledged)
-                .expect("checked");
+            let seen = Seen::Reads {
+                found: vec![((DUMP, String::new(), Value::Nil), dump(&recovered))],
+                is_restarted: true,
+            };
+            let promise = exercise.promise(past, Durability::Acknowledged);
+            let violation = promise.check(seen).expect("checked");
             assert_eq!(
                 violation.map(|it| it.request).as_ref().map(Option::as_deref),
                 expected.map(Some),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use nemesis::disk::{Deviation, Trace};
+use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::Doubt;
 use parking_lot::{Mutex, RwLock};
 
@@ -21,7 +22,6 @@ use super::scene::Coverage;
 use super::sites::RECOVERY;
 use super::subject::{Attempt, Profile, Tester};
 use super::timeline::{Disks, Loss, Timeline};
-use super::workload::{Symptom, Violation};
 
 /// A failure may be reduced for at least this long after the budget has ended.
 pub(super) const LEAST_OVERTIME: Duration = Duration::from_secs(20);

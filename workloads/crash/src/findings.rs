@@ -1,14 +1,13 @@
 //! Turns groups of failures into findings: joins those of one bug, names them, and accepts known bugs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis::disk::{Image, Trace};
-use nemesis::fault::FilePattern;
-use ordeal_judge::of_crash_state;
-use ordeal_model::{Finding, KnownBug, Signature, fault_kind, file_pattern};
+use ordeal_judge::Finding;
+use ordeal_judge::crash_state::{Symptom, Violation, is_same_bug};
+use ordeal_model::{KnownBug, Signature};
 
 use super::cause::{Cause, describe};
 use super::names::{RandomNames, common, pattern};
@@ -16,7 +15,6 @@ use super::recording::Recording;
 use super::scene::Scene;
 use super::stacks::Stacks;
 use super::timeline::Timeline;
-use super::workload::{Symptom, Violation};
 
 /// The most calls before a crash that are compared with those of a second recording.
 const COMPARED_CALLS: usize = 50;
@@ -93,7 +91,7 @@ pub(super) struct FailureGroup {
 fn signature(cause: &Cause, violation: &Violation) -> Signature {
     let words = violation.check.as_ref().map_or("", |check| &check.words);
     let frame = [cause.error.map(|(_, verb)| verb), violation.request.as_deref()];
-    let mut signature = Signature::new(&violation.symptom.label().replace(' ', "-"))
+    let mut signature = Signature::new(&violation.symptom.name())
         .needing([cause.fault()])
         .at(&Vec::from_iter(frame.into_iter().flatten()).join("/"))
         .with_message(words);
@@ -109,29 +107,6 @@ fn path(cause: &Cause) -> Option<&str> {
         .map(|file| &*file.path)
         .min_by_key(|path| pattern(path));
     path.filter(|path| cause.is_reduced && !path.is_empty())
-}
-
-/// Whether `finding` matches the known bug `bug`, ignoring call sites. The finding must need the same faults as the
-/// bug: reduction has already shown that a weaker fault does not cause the finding, so a bug that needs only a weaker
-/// fault is a different one. The file in the bug's signature is matched as a glob.
-pub fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
-    let (own, mut finding) = (&finding.signature, finding.clone());
-    if let (Some(path), Some(glob)) = (&own.file, bug.file.as_deref().map(file_pattern))
-        && path.matches('/').count() == glob.matches('/').count()
-        && glob
-            .parse()
-            .is_ok_and(|glob: FilePattern| glob.matches(Path::new(path)))
-    {
-        finding.signature.file = Some(glob);
-    }
-    // For a disk error, the `frame` of the finding's signature may have the form `call/request`. A known bug whose
-    // `frame` names only the call matches too.
-    let is_error = own.needs.iter().flatten().any(|fault| fault.starts_with("disk-"));
-    if is_error && own.frame.as_deref().and_then(|it| it.split('/').next()) == bug.frame.as_deref() {
-        finding.signature.frame.clone_from(&bug.frame);
-    }
-    let is_needed = |fault: &String| own.needs.iter().any(|needs| needs.contains(fault_kind(fault)));
-    finding.fits(bug) && bug.needs.iter().flatten().all(is_needed)
 }
 
 /// Whether a reduction could still show that `finding` is the known bug `bug`. Only a reduction tells which fault and
@@ -200,10 +175,7 @@ impl FailureGroup {
             self.signature.what.clone_from(&own.what);
         }
         own.file = path(&self.cause).map(str::to_owned);
-        let mut finding = of_crash_state(own.clone(), None);
-        finding
-            .messages
-            .extend(violation.check.iter().map(|check| check.line.clone()));
+        let mut finding = violation.finding(own.clone());
         let mut forms = vec![finding.clone()];
         for file in &self.interrupted_files {
             finding.signature.file = Some(file.clone());
@@ -232,10 +204,9 @@ impl FailureGroup {
     }
 
     pub(super) fn finding(&self) -> Finding {
-        of_crash_state(
-            self.signature.clone(),
-            self.known.first().map(|bug| bug.reason.clone()),
-        )
+        let mut finding = self.violation.finding(self.signature.clone());
+        finding.known = self.known.first().map(|bug| bug.reason.clone());
+        finding
     }
 
     /// Whether `other` is the same fault in the code. It may concern another file, which the check may name.
@@ -452,10 +423,8 @@ pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
 mod tests {
     #[test]
     fn unreduced_failure_may_be_any_known_bug_with_its_symptom() {
-        let own = "check-failed needs power-failure: payment is lost"
-            .parse::<super::Signature>()
-            .map(ordeal_model::Finding::new)
-            .expect("valid");
+        let stored = serde_json::json!({"signature": "check-failed needs power-failure: payment is lost"});
+        let own = serde_json::from_value(stored).expect("a finding");
         for (bug, expected) in [
             ("check-failed needs kill in live/file-g", true),
             ("check-failed needs torn-write: payment is lost", true),
@@ -464,27 +433,6 @@ mod tests {
         ] {
             assert_eq!(
                 super::may_be_same_bug(&own, &bug.parse().expect(bug)),
-                expected,
-                "{bug}"
-            );
-        }
-    }
-
-    #[test]
-    fn known_bug_must_name_the_fault_that_a_finding_needs() {
-        let own = "check-failed needs power-failure in live/file-g: payment is lost"
-            .parse::<super::Signature>()
-            .map(ordeal_model::Finding::new)
-            .expect("valid");
-        for (bug, expected) in [
-            ("check-failed", true),
-            ("check-failed needs power-failure in live/file-*", true),
-            ("check-failed needs power-failure in *", false),
-            ("check-failed needs kill in live/file-g", false),
-            ("check-failed: half a record", false),
-        ] {
-            assert_eq!(
-                super::is_same_bug(&own, &bug.parse().expect(bug)),
                 expected,
                 "{bug}"
             );

@@ -2,12 +2,13 @@
 
 use anyhow::Result;
 use checker::history::Value;
-use ordeal_model::{Durability, Encoding, Invocation, System};
+use ordeal_judge::crash_state::{Past, Read, Rule};
+use ordeal_model::{Invocation, System};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
-use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
+use super::workload::{Step, Workload};
 
 /// The keys. Replays of stored findings read these, so they must not change.
 const KEYS: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "list", "later"];
@@ -144,142 +145,16 @@ impl Workload for KeyValue {
         ]
     }
 
-    fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
-        let empty = recovered.iter().map(|(read, _)| (read.clone(), Value::Nil));
-        Ok(check_from(empty.collect(), past, recovered, promise))
-    }
-
-    /// A write that was never acknowledged may take effect after the first read, and before or after the further ones.
-    fn check_again(
-        &self,
-        past: Past<'_>,
-        (recovered, again): (&Observed, &Observed),
-        further: &[Invocation],
-        promise: Durability,
-    ) -> Option<Violation> {
-        let open = past.writes.iter().skip(past.acknowledged);
-        let late = Vec::from_iter(open.filter(|it| is_late(it, recovered, again)).cloned());
-        let check = |writes: &[Invocation]| {
-            let past = Past {
-                writes,
-                acknowledged: writes.len(),
-                ..Past::default()
-            };
-            check_from(recovered.clone(), past, again, promise)
-        };
-        check(&[&late, further].concat())?;
-        check(&[further, &late].concat())?;
-        check(further)
-    }
-}
-
-/// Whether `again` shows an effect of `write` that `recovered` lacks.
-fn is_late(write: &Invocation, recovered: &Observed, again: &Observed) -> bool {
-    let mut applied = recovered.clone();
-    apply(&mut applied, write);
-    let is_appended = |old: &Value| {
-        let texts = old.as_str().zip(write.value.as_str());
-        write.f == "append" && texts.is_some_and(|(old, piece)| old.ends_with(piece))
-    };
-    let mut values = recovered.iter().zip(&applied).zip(again);
-    values.any(|((old, new), found)| old != new && new == found && !is_appended(&old.1))
-}
-
-/// Checks that `found` results from applying a prefix of the writes to `state`, and that `promise` allows that prefix.
-fn check_from(
-    mut state: Observed,
-    past: Past<'_>,
-    found: &Observed,
-    promise: Durability,
-) -> Option<Violation> {
-    // Concurrent writes each set a key of their own. If any order of them explains `found`, then so does the one in
-    // which those that are missing come last.
-    let mut order = Vec::from_iter(past.writes.iter().enumerate());
-    for batch in past.batches {
-        order[batch.clone()].sort_by_key(|(_, write)| {
-            found
-                .iter()
-                .any(|((_, key, _), value)| *key == write.key && *value != write.value)
-        });
-    }
-    let (mut expected, mut lost) = (state.clone(), past.acknowledged);
-    let mut fewest_lost = (state == *found).then_some(lost);
-    for (place, write) in order {
-        apply(&mut state, write);
-        lost -= usize::from(place < past.acknowledged);
-        if state == *found {
-            fewest_lost = Some(lost);
-        }
-    }
-    let (symptom, summary) = match (fewest_lost, promise) {
-        (_, Durability::Opens) | (Some(_), Durability::Prefix) | (Some(0), _) => return None,
-        (Some(lost), _) => (
-            Symptom::LostWrite,
-            format!(
-                "the store has lost the last {lost} of {} acknowledged writes",
-                past.acknowledged
-            ),
-        ),
-        (None, _) => (
-            Symptom::WrongData,
-            "the store holds data that no prefix of the writes explains".to_owned(),
-        ),
-    };
-    for write in &past.writes[..past.acknowledged] {
-        apply(&mut expected, write);
-    }
-    let differing = found
-        .iter()
-        .zip(&expected)
-        .filter(|(found, expected)| found != expected);
-    let differing = differing.map(|(((_, key, _), found), (_, expected))| {
-        format!("{key} is {} instead of {}", show(found), show(expected))
-    });
-    Some(Violation::new(
-        symptom,
-        format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),
-    ))
-}
-
-fn apply(state: &mut Observed, write: &Invocation) {
-    let mut change = |key: &str, new: &dyn Fn(&Value) -> Value| {
-        if let Some((_, value)) = state.iter_mut().find(|((_, read, _), _)| read == key) {
-            *value = new(value);
-        }
-    };
-    match write.f {
-        "append" => change(&write.key, &|old| {
-            Value::from(
-                [old, &write.value]
-                    .map(|part| part.as_str().unwrap_or_default())
-                    .concat(),
-            )
-        }),
-        "txn" => {
-            for set in write.value.to_json()["then"].as_array().into_iter().flatten() {
-                change(set["key"].as_str().unwrap_or_default(), &|_| {
-                    Encoding::String.decode(&set["value"])
-                });
-            }
-        }
-        _ => change(&write.key, &|_| write.value.clone()),
-    }
-}
-
-fn show(value: &Value) -> String {
-    match value.as_str() {
-        Some(text) if text.len() > 24 => format!(
-            "{:?}… ({} bytes)",
-            String::from_iter(text.chars().take(8)),
-            text.len()
-        ),
-        _ if *value == Value::Nil => "missing".to_owned(),
-        _ => value.to_json().to_string(),
+    fn rule(&self) -> Rule<'_> {
+        Rule::KeyValue
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ordeal_judge::crash_state::{Observed, Recovery, Seen, Symptom, apply};
+    use ordeal_model::Durability;
+
     use super::*;
 
     /// What a store returns if it has only the writes at these places.
@@ -292,7 +167,11 @@ mod tests {
     }
 
     fn symptom(load: &KeyValue, past: Past<'_>, state: &Observed, promise: Durability) -> Option<Symptom> {
-        let violation = load.check(past, state, promise).expect("infallible");
+        let seen = Seen::Reads {
+            found: state.clone(),
+            is_restarted: true,
+        };
+        let violation = load.promise(past, promise).check(seen).expect("infallible");
         violation.map(|violation| violation.symptom)
     }
 
@@ -419,8 +298,19 @@ mod tests {
             (3, &[0, 1, 2, 3], &[0, 1, 2, 3, 3, 4, 5], false),
         ] {
             let [recovered, again] = [first, second].map(|kept| observe(&load, all, kept.iter().copied()));
-            let states = (&recovered, &again);
-            let violation = load.check_again(past(acknowledged), states, further, Durability::Acknowledged);
+            let recovery = Recovery {
+                first: Ok(recovered),
+                further: further
+                    .iter()
+                    .map(|it| (it.f, it.key.clone(), it.value.clone()))
+                    .collect(),
+                again: Ok(again),
+                assertion: None,
+            };
+            let promise = load.promise(past(acknowledged), Durability::Acknowledged);
+            let violation = promise
+                .check(Seen::Recovery(recovery.into()))
+                .expect("infallible");
             assert_eq!(violation.is_none(), is_valid, "{first:?}, then {second:?}");
         }
     }

@@ -39,6 +39,7 @@ mod store;
 mod subject;
 mod system;
 mod timeline;
+mod trial;
 mod unseen;
 mod workload;
 
@@ -52,10 +53,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, FromArgMatches};
 use nemesis::backend::lab::LabHandle;
+use ordeal_judge::Finding;
+use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::redacted::{remember, write_report};
-use ordeal_model::{
-    Doubt, Finding, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole,
-};
+use ordeal_model::{Doubt, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole};
 use ordeal_runner::TerminationSignals;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
@@ -66,7 +67,6 @@ pub use cluster::{LONGEST, NO_SCENARIO};
 use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
 use explore::{Explored, Explorer, LOG_LINES, Plan};
-pub use findings::is_same_bug;
 use findings::{FailingStates, FailureGroup, RunFinding};
 use names::RandomNames;
 use points::Points;
@@ -78,7 +78,6 @@ use stacks::Tracer;
 use subject::{Attempt, Place, Profile, Rerun, Subject, Tester};
 use system::SystemSubject;
 use timeline::Timeline;
-use workload::Symptom;
 
 /// A second recording may take a quarter of the budget, and at least this long.
 const LEAST_RERUN: Duration = Duration::from_secs(15);
@@ -101,7 +100,7 @@ pub struct Crash {
 /// The result of `--replay`.
 #[derive(Default)]
 struct Replayed {
-    violation: Option<workload::Violation>,
+    violation: Option<Violation>,
     /// The ends of the nodes' logs.
     logs: String,
     doubt: Option<Doubt>,
@@ -292,11 +291,10 @@ impl Crash {
                 .known_bugs
                 .iter()
                 .find(|it| finding.fits(&it.signature));
+            let mut finding = finding.clone();
+            finding.known = known.map(|it| it.reason.clone());
             explored.of_runs.push(RunFinding {
-                finding: Finding {
-                    known: known.map(|it| it.reason.clone()),
-                    ..finding.clone()
-                },
+                finding,
                 sentence: format!("while the store was recorded, it logged \"{}\"", line.trim()),
                 run: None,
                 after: Duration::from_secs_f64(seconds),
@@ -318,6 +316,7 @@ impl Crash {
         let has_failed = !explored.findings.is_empty() || !explored.of_runs.is_empty();
         unseen::review(&timeline.recording.traces, &mut explored);
         explored.findings = findings::merged(explored.findings);
+        trial::judge_all(&mut explored, &*self.subject, plan, dir)?;
         explored.doubt = explored.doubt.or_else(|| sites::doubt(&explored.findings));
         let mut notes = std::mem::take(&mut explored.notes);
         notes.extend(sites::notes(&explored.findings, &self.profile.known_bugs));

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use ordeal_judge::crash_state::Violation;
+
 use super::timeline::Loss;
-use super::workload::Violation;
 
 /// The failing states that still have to be reduced, each with its crash point.
 #[derive(Default)]
@@ -32,22 +33,19 @@ impl Postponed {
 
 #[cfg(test)]
 mod tests {
-    use super::super::workload::Symptom;
     use super::*;
+    use ordeal_judge::crash_state::Failure;
 
     #[test]
     fn only_failures_that_resemble_an_earlier_one_are_postponed() {
         let mut postponed = Postponed::default();
         let texts = ["log.1 is empty", "no snapshot", "log.19 is empty", "no snapshot"];
         let queued = (0..).zip(texts).map(|(point, text)| {
-            let violation = Violation {
-                symptom: Symptom::DoesNotOpen,
-                text: text.to_owned(),
-                is_delayed: false,
-                has_exited: false,
-                check: None,
-                request: None,
-            };
+            let violation = Violation::of(Failure::Unavailable {
+                node: "n1".to_owned(),
+                why: text.to_owned(),
+            });
+            let violation = violation.expect("a failure");
             postponed.offer(point, &[], &violation)
         });
         assert_eq!(Vec::from_iter(queued), [false, false, true, true]);

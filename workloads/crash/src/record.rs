@@ -9,16 +9,17 @@ use checker::history::Value;
 use nemesis::backend::lab::CallKind;
 use ordeal_cluster::Boot;
 use ordeal_judge::ExitLog;
+use ordeal_judge::crash_state::{Observed, Past, Seen, Unusable, change};
 use ordeal_model::{Durability, Invocation, Outcome};
 use tokio::sync::Notify;
 
 use super::barrier::Barrier;
 use super::injection::Injection;
 use super::recording::{LIMIT, Load, Recording};
-use super::store::{CLIENTS, REFUSED, Store, Unusable};
+use super::store::{CLIENTS, REFUSED, Store};
 use super::subject::{Rerun, failed_check, with_quote};
 use super::timeline::Timeline;
-use super::workload::{Observed, Past, Step};
+use super::workload::Step;
 
 /// How long a server gets to finish maintenance that it runs in the background.
 const BACKGROUND: Duration = Duration::from_millis(300);
@@ -229,12 +230,15 @@ impl Recorder<'_, '_> {
             return Ok(());
         }
         let reads = workload.reads(self.past())?;
-        if let Ok(state) = self
-            .store
-            .open(&reads, self.load.startup + Duration::from_secs(1))
-            && let Some(mut violation) = workload.check(self.past(), &state, promise)?
-        {
-            violation.text.insert_str(0, "without a restart, ");
+        let limit = self.load.startup + Duration::from_secs(1);
+        let Ok(found) = self.store.open(&reads, limit) else {
+            return Ok(());
+        };
+        let seen = Seen::Reads {
+            found,
+            is_restarted: false,
+        };
+        if let Some(violation) = workload.promise(self.past(), promise).check(seen)? {
             self.load.violation = Some(violation);
         }
         Ok(())
@@ -305,8 +309,7 @@ impl Recorder<'_, '_> {
 
     /// How `state` breaks `promise` after the writes so far, if it does.
     fn objection(&self, state: &Observed, promise: Durability) -> Result<Option<String>> {
-        let violation = self.store.workload.check(self.past(), state, promise)?;
-        Ok(violation.map(|violation| violation.text))
+        self.store.workload.promise(self.past(), promise).objection(state)
     }
 
     fn create(&mut self) -> Result<()> {
@@ -476,8 +479,7 @@ impl Recorder<'_, '_> {
         if self.store.exerciser.is_some() && self.load.failure.is_none() {
             let first = self.dump()?;
             std::thread::sleep(ordeal_model::IDLE);
-            return super::exercise::change(&first, &self.dump()?)
-                .map_or(Ok(()), |it| Err(anyhow!(it.advice())));
+            return change(&first, &self.dump()?).map_or(Ok(()), |it| Err(anyhow!(it.advice())));
         }
         if self.store.workload.own_reads().is_some() || self.load.failure.is_some() {
             return Ok(());
@@ -556,7 +558,7 @@ impl Recorder<'_, '_> {
         self.store.cluster.kill()?;
         self.store.cluster.start()?;
         if let Ok(after) = self.dump()
-            && let Some(change) = super::exercise::change(before, &after)
+            && let Some(change) = change(before, &after)
             && ordeal_model::Owner::of(&change.path).is_none()
         {
             bail!(
@@ -591,13 +593,18 @@ impl Recorder<'_, '_> {
             self.load.restarts.push(started);
             return Ok(true);
         }
-        if let Some(violation) = workload.check(self.past(), &state, promise)? {
+        let seen = Seen::Reads {
+            found: state.clone(),
+            is_restarted: true,
+        };
+        if let Some(violation) = workload.promise(self.past(), promise).check(seen)? {
             self.require_stable_restart(&state)?;
             self.load.failure = Some(format!("after a restart, {}", violation.text));
             self.load.violation = Some(violation);
         } else if self.load.restarts.is_empty()
             && workload
-                .check(Past::default(), &state, Durability::Acknowledged)?
+                .promise(Past::default(), Durability::Acknowledged)
+                .objection(&state)?
                 .is_none()
         {
             self.load.failure = Some("the store kept no write in {data}, even after a shutdown".to_owned());

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use checker::history::Value;
 use nemesis::disk::{Image, Trace};
-use ordeal_model::{Finding, Invocation};
-
-use super::workload::{Past, Violation};
+use ordeal_judge::Finding;
+use ordeal_judge::crash_state::{Past, Violation};
+use ordeal_model::Invocation;
 
 /// The most bytes that one node may write during a recording. All of them are kept in memory.
 pub(super) const LIMIT: u64 = 1 << 30;

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use nemesis::disk::{Rules, Trace};
+use ordeal_judge::crash_state::{Symptom, Violation};
 use serde::{Deserialize, Serialize};
 
 use super::cause::LostFile;
@@ -17,13 +18,9 @@ use super::names::pattern;
 use super::rounds::COUNTLESS;
 use super::scene::{Coverage, Scene};
 use super::subject::Subject;
-use super::workload::{Symptom, Violation};
 use nemesis::os::shell::quoted;
-use ordeal_judge::{count, of_crash_state};
-use ordeal_model::{
-    Assessment, Doubt, DoubtKind, Durability, Finding, Grade, Signature, Situation, Situations, Validity,
-    unseen,
-};
+use ordeal_judge::{Assessment, Finding, count, unseen};
+use ordeal_model::{Doubt, DoubtKind, Durability, Grade, Signature, Situation, Situations, Validity};
 
 /// The file with the verdict, in the exploration's folder.
 pub const RESULTS: &str = "crash.json";
@@ -150,8 +147,9 @@ pub(super) fn folder_of(dir: &Path, place: usize) -> PathBuf {
 /// The findings in an exploration's folder, in order. A folder from before signatures has none.
 pub fn findings(folder: &Path) -> Vec<Finding> {
     let finding = |it: FindingResult| {
+        let mut finding = it.finding(it.signature.as_ref()?);
         if !it.has_state() {
-            return Some(of_crash_state(it.signature?, it.known));
+            return Some(finding);
         }
         let evidence = if it.reaction.is_some() {
             "The same load passes without the disk error."
@@ -160,7 +158,6 @@ pub fn findings(folder: &Path) -> Vec<Finding> {
         } else {
             ONE_LOAD
         };
-        let mut finding = of_crash_state(it.signature?, it.known);
         finding.evidence.push(evidence.to_owned());
         Some(finding)
     };
@@ -199,7 +196,7 @@ impl Summary {
                 .signature
                 .clone()
                 .unwrap_or_else(|| Signature::new("violation"));
-            of_crash_state(signature, it.known.clone())
+            it.finding(&signature)
         });
         let unknown = (self.verdict == Verdict::Unknown).then_some(&self.headline);
         let legacy = self
@@ -249,14 +246,11 @@ impl Summary {
         {
             let accepted = explored.findings.iter().find(|group| group.known.contains(bug));
             let seen = accepted.map(|group| {
-                of_crash_state(
-                    Signature {
-                        what: group.signature.what.clone(),
-                        needs: group.signature.needs.clone(),
-                        ..bug.signature.clone()
-                    },
-                    None,
-                )
+                group.violation.finding(Signature {
+                    what: group.signature.what.clone(),
+                    needs: group.signature.needs.clone(),
+                    ..bug.signature.clone()
+                })
             });
             notes.extend(unseen(std::slice::from_ref(bug), seen.as_slice()));
         }
@@ -422,6 +416,14 @@ impl Summary {
 }
 
 impl FindingResult {
+    /// Reads this stored finding as the judge's, under one of its signatures.
+    pub fn finding(&self, signature: &Signature) -> Finding {
+        let stored = serde_json::json!({"signature": Signature::new("violation"), "known": self.known});
+        let mut finding = Finding::deserialize(stored).expect("the fields of a finding");
+        finding.signature = signature.clone();
+        finding
+    }
+
     /// Whether its folder has a state of the disks.
     pub(super) fn has_state(&self) -> bool {
         !self.effect.is_empty()

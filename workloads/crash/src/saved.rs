@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use checker::history::Value;
 use nemesis::disk::Image;
 use nemesis::{NodeId, Span};
+use ordeal_judge::crash_state::{Past, Violation};
 use ordeal_model::{Invocation, write_whole};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +18,6 @@ use super::recording::CrashState;
 use super::scene::Scene;
 use super::subject::{Attempt, Tester};
 use super::timeline::Timeline;
-use super::workload::{Past, Violation};
 
 const FILE: &str = "finding.json";
 /// The file with what a command had printed.

@@ -180,8 +180,8 @@ mod tests {
 
     use super::super::cause::{Lost, LostFile};
     use super::super::findings::merged;
-    use super::super::workload::{Symptom, Violation};
     use super::*;
+    use ordeal_judge::crash_state::{Symptom, Violation};
 
     const BROAD: &str = "lost-write needs power-failure in log";
 
@@ -195,14 +195,12 @@ mod tests {
             first_call: call,
             never_synced: false,
         });
-        let violation = Violation {
-            symptom: Symptom::LostWrite,
-            text: String::new(),
-            is_delayed: false,
-            has_exited: false,
-            check: None,
-            request: None,
+        let failure = ordeal_judge::crash_state::Failure::Unavailable {
+            node: "n1".to_owned(),
+            why: String::new(),
         };
+        let mut violation = Violation::of(failure).expect("a failure");
+        violation.symptom = Symptom::LostWrite;
         FailureGroup::new(cause, violation, Vec::new(), String::new(), Duration::ZERO)
     }
 

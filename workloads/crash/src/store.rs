@@ -9,14 +9,15 @@ use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::embedded_host::{NOT_RUNNING, RESET};
 use ordeal_cluster::{Boot, Client, Exerciser, Restartable, act};
-use ordeal_model::{Clients, DUMP, Dump, Durability, Invocation, Outcome, System};
+use ordeal_judge::crash_state::{Observed, Read, Recovery, Unusable};
+use ordeal_model::{Clients, DUMP, Dump, Invocation, Outcome, System};
 use ordeal_runner::is_in_scope;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
 use super::recording::{CrashState, LIMIT};
 use super::subject::{logged_assertion, with_quote};
-use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
+use super::workload::{Step, Workload};
 
 /// The shortest and the longest pause between two attempts.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
@@ -31,85 +32,6 @@ pub(super) const REFUSED: Outcome = Outcome::Ok {
     value: None,
     rev: None,
 };
-
-/// Why a store could not be used.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Unusable {
-    pub(super) why: String,
-    /// Whether it was still running when the time was up.
-    pub(super) timed_out: bool,
-    pub(super) has_exited: bool,
-}
-
-/// What a store recovered from one state of its disks.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Recovery {
-    /// The results of the reads after the first start.
-    pub(super) first: Result<Observed, Unusable>,
-    /// The results of the reads after further writes, a kill and another start.
-    pub(super) again: Result<Observed, Unusable>,
-    pub(super) further: FurtherWrites,
-    /// The first failed check that the store has logged.
-    pub(super) assertion: Option<Violation>,
-}
-
-/// What became of the writes that follow a recovery.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum FurtherWrites {
-    Sent,
-    /// The store was running, and did not accept one.
-    Refused,
-    /// None was sent, because the store has no room for them even without a crash.
-    Omitted,
-}
-
-impl Recovery {
-    pub(super) fn timed_out(&self) -> bool {
-        self.again.as_ref().is_err_and(|unusable| unusable.timed_out)
-    }
-
-    pub(super) fn check(
-        &self,
-        workload: &dyn Workload,
-        past: Past<'_>,
-        promise: Durability,
-    ) -> Result<Option<Violation>> {
-        let unusable = |what: &str, unusable: &Unusable| Violation {
-            check: None,
-            request: None,
-            symptom: Symptom::DoesNotOpen,
-            is_delayed: self.first.is_ok(),
-            has_exited: unusable.has_exited,
-            text: format!("the store {what}: {}", unusable.why),
-        };
-        let first = match &self.first {
-            Ok(first) => first,
-            Err(why) => return Ok(Some(unusable("does not open", why))),
-        };
-        let violation = workload.check(past, first, promise)?;
-        let further = match self.further {
-            FurtherWrites::Omitted => Vec::new(),
-            _ => workload.further_writes(),
-        };
-        let violation = violation.or_else(|| match &self.again {
-            Err(why) => Some(unusable(
-                "opens, but not for further writes, a kill and another start",
-                why,
-            )),
-            Ok(again) => workload
-                .check_again(past, (first, again), &further, promise)
-                .map(|violation| Violation {
-                    text: format!(
-                        "the store recovers, but after further writes and a kill, {}",
-                        violation.text
-                    ),
-                    is_delayed: true,
-                    ..violation
-                }),
-        });
-        Ok(violation.or_else(|| self.assertion.clone()))
-    }
-}
 
 /// One thread's copy of the system under test.
 pub(super) struct Store<'a> {
@@ -190,14 +112,14 @@ impl<'a> Store<'a> {
     }
 
     /// Starts the store on `state` and reads it; then writes, kills it, starts it and reads it again. Each start may take
-    /// `limit`. A store that `is_full` gets no writes.
+    /// `limit`. A store that `is_full` gets no writes. Also returns whether the running store refused one.
     pub(super) fn recover(
         &mut self,
         state: &CrashState<'_>,
         (reads, is_full): (&[Read], bool),
         limit: Duration,
         start: Boot,
-    ) -> Result<Recovery> {
+    ) -> Result<(Recovery, bool)> {
         if self.is_parked && start == Boot::Forked {
             self.cluster.replace_data(&state.data)?;
         } else {
@@ -216,11 +138,7 @@ impl<'a> Store<'a> {
                 .iter()
                 .try_for_each(|write| self.send(Request::Idempotent(write), deadline).map(drop))
         });
-        let further = match (&first, &written) {
-            _ if is_full => FurtherWrites::Omitted,
-            (Ok(_), Err(why)) if !why.has_exited => FurtherWrites::Refused,
-            _ => FurtherWrites::Sent,
-        };
+        let is_refused = first.is_ok() && written.as_ref().is_err_and(|why| !why.has_exited);
         self.kill(start, written.as_ref().err(), limit)?;
         let again = match written {
             Ok(()) => self.cluster.start().map(|()| self.open(reads, limit))?,
@@ -230,12 +148,13 @@ impl<'a> Store<'a> {
         let assertion = logged_assertion(&self.cluster, self.system);
         // A fork server would keep this log for the next state.
         self.is_parked &= assertion.is_none();
-        Ok(Recovery {
+        let recovery = Recovery {
             first,
+            further: writes.into_iter().map(|it| (it.f, it.key, it.value)).collect(),
             again,
-            further,
             assertion,
-        })
+        };
+        Ok((recovery, is_refused))
     }
 
     /// The control of a refusal: whether a new store, without any crash, fails to take the further writes together with

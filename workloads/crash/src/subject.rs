@@ -10,15 +10,15 @@ use anyhow::{Result, anyhow};
 use nemesis::backend::lab::LabHandle;
 use nemesis::disk::{Image, Rules, Trace};
 use ordeal_cluster::Restartable;
-use ordeal_judge::{ExitLog, failed_check_in};
-use ordeal_model::{Durability, Finding, KnownBug, RunDir, System};
+use ordeal_judge::crash_state::{Failure, Rule, Violation};
+use ordeal_judge::{ExitLog, Finding, failed_check_in};
+use ordeal_model::{Durability, KnownBug, RunDir, System};
 use parking_lot::Mutex;
 
 use super::injection::Injection;
 use super::recording::{CrashState, Recording};
 use super::stacks::Tracer;
 use super::timeline::Timeline;
-use super::workload::Violation;
 
 /// The settings of a subject that the exploration follows and reports.
 #[derive(Default)]
@@ -74,6 +74,11 @@ pub(super) trait Subject: Send + Sync {
 
     /// Why its checks may be unable to fail. Called after the exploration, on a thread of its own.
     fn doubt(&self, place: Place<'_>, timeline: &Timeline<'_>, has_failed: bool) -> Result<Option<String>>;
+
+    /// The judge's rule for the data that it recovers.
+    fn rule(&self) -> Rule<'_> {
+        Rule::KeyValue
+    }
 
     /// Discards the results of all tests.
     fn forget(&self);
@@ -136,10 +141,8 @@ pub(super) fn failed_check(cluster: &Restartable, system: &System) -> Option<(Fi
     logs.find_map(|log| failed_check_in(log, &system.fatal_log))
 }
 
-pub(super) fn logged_assertion(cluster: &Restartable, system: &System) -> Option<Violation> {
-    let (finding, line) = failed_check(cluster, system)?;
-    let text = format!("the store logs \"{}\"", line.trim());
-    Some(Violation::of_assertion(&finding, text))
+pub(super) fn logged_assertion(cluster: &Restartable, system: &System) -> Option<Failure> {
+    (cluster.specs.iter()).find_map(|it| Failure::in_log(&it.log, &system.fatal_log))
 }
 
 /// A result, or an error of the harness. Other threads wait while one computes it.

@@ -11,6 +11,7 @@ use nemesis::backend::lab::{LabHandle, MAX_NODES, Net};
 use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::{Binary, Boot, Exerciser, LabSpec, Restartable, StartPlan};
+use ordeal_judge::crash_state::{Past, Read, Recovery, Rule, Seen, Violation};
 use ordeal_model::{AnyWorkload, DriverKind, Durability, EXERCISE, OwnWorkload, RunDir, System, SystemFiles};
 use ordeal_runner::{Settings, default_recovery_limit, exclusions, is_in_scope, promises_recovery};
 use parking_lot::Mutex;
@@ -23,10 +24,10 @@ use super::own::Own;
 use super::record::{Size, record, record_with};
 use super::recording::{CrashState, Recording};
 use super::saved::{SavedWorkload, Source};
-use super::store::{FurtherWrites, Recovery, Store};
+use super::store::Store;
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
 use super::timeline::Timeline;
-use super::workload::{Past, Read, Violation, Workload};
+use super::workload::Workload;
 
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -366,6 +367,10 @@ impl Subject for SystemSubject {
         Ok(self.doubt.lock().clone())
     }
 
+    fn rule(&self) -> Rule<'_> {
+        self.workload.rule()
+    }
+
     fn forget(&self) {
         self.cache.clear();
     }
@@ -390,7 +395,7 @@ impl StoreTester<'_> {
                 let recovery = self
                     .store
                     .recover(state, (reads, false), state.limit(), Boot::Restart);
-                return recovery.map(Arc::new);
+                return Ok(Arc::new(recovery?.0));
             }
             let start = subject.start.get().filter(|_| attempt == Attempt::Cached);
             let quick = start.map(|start| self.recover_once(state, reads, state.limit(), *start));
@@ -419,9 +424,9 @@ impl StoreTester<'_> {
         start: Boot,
     ) -> Result<Recovery> {
         let is_full = self.subject.room.lock().is_full(state.past.writes.len());
-        let recovery = self.store.recover(state, (reads, is_full), limit, start)?;
-        if recovery.further == FurtherWrites::Refused && self.may_be_full(state)? {
-            return self.store.recover(state, (reads, true), limit, start);
+        let (recovery, is_refused) = self.store.recover(state, (reads, is_full), limit, start)?;
+        if is_refused && self.may_be_full(state)? {
+            return Ok(self.store.recover(state, (reads, true), limit, start)?.0);
         }
         Ok(recovery)
     }
@@ -458,8 +463,8 @@ impl StoreTester<'_> {
             Ok(found) => (self
                 .subject
                 .workload
-                .check(state.past, found, Durability::Acknowledged)?)
-            .map(|violation| violation.text),
+                .promise(state.past, Durability::Acknowledged))
+            .objection(found)?,
             // A new store may need `after_start` or `args.bootstrap`, which a copy does not get.
             Err(_) if state.past.writes.is_empty() => None,
             Err(unusable) => Some(format!("the store does not open: {}", unusable.why)),
@@ -573,8 +578,8 @@ impl Tester for StoreTester<'_> {
         if self.subject.skips_creation() && state.past.acknowledged == 0 && !self.subject.is_replay {
             return Ok(None);
         }
-        self.recover(state, attempt)?
-            .check(&**workload, state.past, system.defaults.durability)
+        let seen = Seen::Recovery(self.recover(state, attempt)?);
+        (workload.promise(state.past, system.defaults.durability)).check(seen)
     }
 
     fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {

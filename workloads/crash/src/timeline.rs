@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::time::Instant;
 
 use nemesis::disk::{Deviation, Image, Replay, Trace, TracedCall};
+use ordeal_judge::crash_state::Past;
 
 use super::recording::{CrashState, Recording};
-use super::workload::Past;
 
 /// The number of evenly spaced points at which the disks are cached, so that reaching any point replays few calls.
 const CHECKPOINTS: usize = 32;

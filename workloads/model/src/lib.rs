@@ -21,9 +21,8 @@ pub use exercise::{
     as_kill, minimize, render, round_prefix, script_file,
 };
 pub use finding::{
-    ANY, Blamed, Circumstances, Contrast, Contrasts, Control, Death, EARLIER_ERROR, EXPLAINED, Finding,
-    IncidentKind, KnownBug, PANICKED, Signature, Stall, Trigger, fault_kind, file_pattern, includes,
-    is_runtime_abort, principal, unseen, unseen_in_run, validate, weaker, with_reasons_joined,
+    ANY, Blamed, Contrast, Contrasts, Death, EARLIER_ERROR, IncidentKind, KnownBug, PANICKED, Signature,
+    Stall, fault_kind, file_pattern, includes, is_runtime_abort, validate, weaker, with_reasons_joined,
 };
 pub use generator::{
     Arrivals, Context, FinalReads, Generator, Invocation, KeyChoice, Next, Pace, Repeat, at_once, soon,
@@ -40,7 +39,7 @@ pub use record::system_files::{
 };
 pub use secrets::{
     STAND_IN, Secrets, Text, adopt_arguments, all_secrets, declare_arguments, redact, redact_message,
-    starts_key, suspects,
+    starts_key, suspects, without_secret_words,
 };
 pub use system::Member;
 pub use system::planted_bugs::{BUGS, Bug};
@@ -55,13 +54,8 @@ pub use system::{
     is_rejection, is_reply, is_unavailable, is_unconfirmed_ack, is_write, nearest, reply_status,
     shipped_text, unmatched,
 };
-pub use verdict::absence::{
-    Decision, Evidence, Observation, Rate, Recurrence, Reproduction, Required, Side, Terms, Waiver, decide,
-    listed, measure,
-};
-pub use verdict::company::{Company, Demands, Review};
-pub use verdict::situation::{Situation, Situations};
-pub use verdict::{Assessment, Doubt, DoubtKind, Grade, Validity};
+pub use verdict::situation::{Situation, Situations, known_situations};
+pub use verdict::{Doubt, DoubtKind, Grade, Validity};
 pub use workload::{
     AnyWorkload, BROKER, DEFAULT, Drain, Load, LoadCall, LoadJournal, LoadOptions, NoLoad, OwnWorkload,
     Phase, READ_TOGETHER, READING_TXN, REPEATED_APPEND, Reserved, Retry, SEARCHABLE, Say, Stress, Timing,
@@ -117,16 +111,8 @@ pub mod responses {
     pub use crate::record::responses::{FILE, Invoked, Response, read};
 }
 
-pub mod results {
-    pub use crate::record::results::{AnomalyRecord, Cause, FILE, Results, VERSION, Validity, Violation};
-}
-
 pub mod scenario {
     pub use crate::system::scenario::{BUILT_IN, FULL_DISK, PREFIX, built_in, named, place, situations};
-}
-
-pub mod search {
-    pub use crate::verdict::search::{Conclusion, Contribution, End, HuntRuns, prevents_pass};
 }
 
 pub mod simulation {
@@ -143,4 +129,8 @@ pub mod traffic {
 
 pub mod transactions {
     pub use crate::workload::transactions::{Step, results, transaction};
+}
+
+pub mod words {
+    pub use crate::finding::words::{constant_words, is_variable, named_file, tokens};
 }

@@ -5,7 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use ordeal_crash::findings as crash_findings;
-use ordeal_model::{Finding, KnownBug, Signature, principal, unseen};
+use ordeal_judge::{Finding, principal, unseen};
+use ordeal_model::{KnownBug, Signature};
 use ordeal_report::markdown;
 use ordeal_runner::command_on;
 use serde::Serialize;
@@ -171,11 +172,15 @@ impl fmt::Display for Bugs {
 mod tests {
     use super::*;
 
+    fn stored(signature: &str) -> Finding {
+        serde_json::from_value(serde_json::json!({ "signature": signature })).expect(signature)
+    }
+
     #[test]
     fn findings_are_grouped_by_cause_and_known_bugs_come_last() {
         let known = ["crash: bad log=reported", "duplicate=old"].map(|it| it.parse().expect(it));
         let finding = |signature: &str, fault: &str| {
-            let mut finding = Finding::new(signature.parse::<Signature>().expect(signature));
+            let mut finding = stored(signature);
             let around = &mut finding.circumstances;
             (around.faults, around.nearest_faults) = ([fault.to_owned()].into(), [fault.to_owned()].into());
             around.lost_files = vec!["wal".to_owned()];
@@ -215,7 +220,7 @@ mod tests {
     #[test]
     fn another_symptom_joins_a_bug_only_after_experiments_and_with_its_fault() {
         let finding = |signature: &str, fault: &str| {
-            let mut finding = Finding::new(signature.parse::<Signature>().expect(signature));
+            let mut finding = stored(signature);
             let around = &mut finding.circumstances;
             (around.faults, around.nearest_faults) = ([fault.to_owned()].into(), [fault.to_owned()].into());
             (PathBuf::from(format!("{signature} {fault}")), vec![finding])

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ordeal_model::results::Validity;
+use ordeal_model::Validity;
 use ordeal_model::{folders, functions, links_named, origin, owned, traffic};
 
 use super::Results;

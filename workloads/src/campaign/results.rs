@@ -29,4 +29,4 @@ impl Verdict {
 }
 
 /// The `results.json` of a run.
-pub type Results = ordeal_model::results::Results;
+pub type Results = ordeal_judge::results::Results;

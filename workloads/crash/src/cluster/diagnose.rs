@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use anyhow::Result;
+use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::{Doubt, DoubtKind};
 
 use super::explore::{BugKey, ClusterExplorer};
@@ -15,7 +16,6 @@ use crate::cause::{Cause, Trigger, describe};
 use crate::explore::LEAST_OVERTIME;
 use crate::findings::FailureGroup;
 use crate::timeline::Loss;
-use crate::workload::{Symptom, Violation};
 
 /// Once the whole cluster has recovered this often where one node alone failed, that failure is not tried again.
 const REFUTATIONS: usize = 3;

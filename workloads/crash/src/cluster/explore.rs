@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use nemesis::disk::{Deviation, Image};
+use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::{Doubt, DoubtKind, Grade, RunDir};
 use ordeal_runner::Judged;
 use parking_lot::Mutex;
@@ -21,7 +22,6 @@ use crate::findings::RunFinding;
 use crate::join;
 use crate::rounds::Round;
 use crate::timeline::Loss;
-use crate::workload::{Symptom, Violation};
 
 /// A recovered cluster gets as many writes as made each node create this many files in the recording. It gets none if
 /// that takes more than [`MOST_WRITES`].

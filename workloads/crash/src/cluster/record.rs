@@ -204,7 +204,8 @@ impl Recorder<'_> {
         for node in (0..self.setup.config.nodes).map(name) {
             Image::load(&dir.join(node.as_str()), &[DATA])?.save(&folder.path().join(node.as_str()))?;
         }
-        let judged = judge_silently(folder.path(), &self.setup.config, control)?;
+        let config = &self.setup.config;
+        let judged = judge_silently(folder.path(), config.program(), config.check_limit, control)?;
         Ok((judged, Image::load(folder.path(), &[])?))
     }
 

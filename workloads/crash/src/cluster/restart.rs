@@ -6,17 +6,17 @@ use anyhow::Result;
 use nemesis::backend::lab::LabHandle;
 use nemesis::disk::Image;
 use ordeal_cluster::{Boot, Exerciser, Restartable};
+use ordeal_judge::crash_state::{Failure, Violation};
 use ordeal_runner::{Settings, exerciser};
 use tokio::runtime::Runtime;
 
 use super::setup::Setup;
-use super::state::{ClusterState, Patience, exit_violation};
+use super::state::{ClusterState, Patience};
 use super::trial::{Trials, Tried};
 use super::{name, sequences};
 use crate::explore::LOG_LINES;
 use crate::subject::{Place, logged_assertion, with_quote};
 use crate::system::SystemSubject;
-use crate::workload::{Symptom, Violation};
 
 const POLL: Duration = Duration::from_millis(30);
 /// A node has read its files once it is asleep at this many polls in a row.
@@ -38,7 +38,7 @@ pub(super) struct Restarter<'a> {
     pub(super) config: &'a Settings,
     trials: &'a Trials<'a>,
     runtime: Runtime,
-    /// Set for the workload `exercise`, whose states get no trial.
+    /// Set for the workload `exercise`, whose states are only started and dumped.
     exerciser: Option<Exerciser>,
 }
 
@@ -75,7 +75,7 @@ impl<'a> Restarter<'a> {
         }
         let violation = self
             .exit_of(node)
-            .or_else(|| logged_assertion(&self.cluster, &self.config.system));
+            .or_else(|| Violation::of(logged_assertion(&self.cluster, &self.config.system)?));
         self.cluster.kill()?;
         Ok(violation)
     }
@@ -133,15 +133,18 @@ impl<'a> Restarter<'a> {
 
     fn wrong_dump(&self, node: usize, expected: &[sequences::ExpectedDump]) -> Option<Violation> {
         let member = self.cluster.members.iter().find(|it| it.id == name(node))?;
-        let unavailable = |why| Violation::new(Symptom::DoesNotOpen, format!("node {} {why}", member.id));
+        let unavailable = |why| {
+            let node = member.id.to_string();
+            Violation::of(Failure::Unavailable { node, why })
+        };
         if !self.is_ready(node) {
-            return Some(unavailable("is not ready in time".to_owned()));
+            return unavailable("is not ready in time".to_owned());
         }
         expected.iter().find_map(|it| {
             let dump = (self.exerciser.as_ref()?).dump_sequence(&self.cluster.client, member, &it.prefix);
             match self.runtime.block_on(dump) {
-                Ok(found) => it.difference(&found, member.id.as_str()),
-                Err(why) => Some(unavailable(format!("has no dump: {why}"))),
+                Ok(found) => Violation::of(it.seen(&found, member.id.as_str())),
+                Err(why) => unavailable(format!("has no dump: {why}")),
             }
         })
     }
@@ -157,8 +160,7 @@ impl<'a> Restarter<'a> {
 
     fn exit_of(&self, node: usize) -> Option<Violation> {
         let (how, log) = self.cluster.exit_of(node)?;
-        let text = format!("the store does not open: {}", with_quote(how, log));
-        Some(exit_violation(text, log))
+        Violation::of(Failure::of_exit(with_quote(how, log), log))
     }
 
     fn start_alone(&mut self, state: &ClusterState<'_>) -> Result<()> {

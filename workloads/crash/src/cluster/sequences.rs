@@ -8,11 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use checker::history::{Event, EventKind, History, Nanos, Outcome, ProcessId, Value};
-use ordeal_model::{DUMP, Invocation, Owner, REQUEST, abridged, render};
+use ordeal_judge::crash_state::{Failure, change};
+use ordeal_model::{DUMP, Invocation, Owner, REQUEST};
 use ordeal_runner::{Player, Settings};
-
-use crate::exercise::change;
-use crate::workload::{Symptom, Violation};
 
 /// The most sequences that are dumped. They are spread over the recording.
 const MOST: usize = 600;
@@ -182,23 +180,19 @@ pub(super) fn expected_dumps(history: &[u8]) -> Result<Vec<ExpectedDump>> {
 }
 
 impl ExpectedDump {
-    /// How the dump that `node` has returned differs from this one.
-    pub(super) fn difference(&self, found: &Value, node: &str) -> Option<Violation> {
-        let change = change(&self.dump, found)?;
-        let requests = self
-            .requests
-            .as_list()
-            .unwrap_or_default()
-            .iter()
-            .filter_map(Value::as_str);
-        let requests = Vec::from_iter(requests.map(|it| abridged(&render(it, &self.prefix))));
-        let text = format!(
-            "{} is {} at node {node}, although these acknowledged requests made it {}: {}",
-            change.path,
-            change.to,
-            change.from,
-            requests.join("; ")
-        );
-        Some(Violation::new(Symptom::WrongData, text))
+    /// This expectation, beside the dump that `node` has returned.
+    pub(super) fn seen(&self, found: &Value, node: &str) -> Failure {
+        let requests = self.requests.as_list().unwrap_or_default();
+        Failure::Sequence {
+            node: node.to_owned(),
+            prefix: self.prefix.clone(),
+            requests: requests
+                .iter()
+                .filter_map(Value::as_str)
+                .map(str::to_owned)
+                .collect(),
+            expected: self.dump.to_json(),
+            found: found.to_json(),
+        }
     }
 }

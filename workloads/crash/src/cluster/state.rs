@@ -1,14 +1,10 @@
 //! One crash state of a cluster, and how long its checks wait.
 
-use std::path::Path;
 use std::time::Duration;
 
 use nemesis::disk::Image;
-use ordeal_judge::ExitLog;
 
 use super::Scene;
-use crate::command::constant_words;
-use crate::workload::{CheckFailure, Symptom, Violation};
 
 pub(super) struct ClusterState<'a> {
     pub(super) data: Vec<Image>,
@@ -32,18 +28,4 @@ pub(super) enum Patience {
     Brief,
     /// As long as a run would. A stall is a finding only after this.
     Full,
-}
-
-/// A node with this `log` has exited, as `text` says.
-pub(super) fn exit_violation(text: String, log: &Path) -> Violation {
-    let line = ExitLog::read(log).and_then(ExitLog::line).unwrap_or_default();
-    Violation {
-        check: Some(CheckFailure {
-            status: "exited".to_owned(),
-            words: constant_words(&line, None),
-            line,
-        }),
-        has_exited: true,
-        ..Violation::new(Symptom::DoesNotOpen, text)
-    }
 }

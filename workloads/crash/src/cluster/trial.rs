@@ -12,16 +12,16 @@ use nemesis::disk::Image;
 use nemesis::fault::effect::ProcessChange;
 use nemesis::fault::script::{Condition, Script, Step, Verb};
 use ordeal_cluster::{LabProvisioner, SavedDisks};
+use ordeal_judge::crash_state::Violation;
 use ordeal_judge::node_log;
-use ordeal_model::{Contrast, DurationRange, Finding, Grade, IncidentKind, RunDir, redact};
+use ordeal_model::{Contrast, DurationRange, Grade, RunDir, redact};
 use ordeal_runner::{Judged, Settings, Trial, judge_silently};
 
 use super::record::{DATA, Recorder};
-use super::state::{ClusterState, Patience, exit_violation};
+use super::state::{ClusterState, Patience};
 use super::{Scene, name};
 use crate::explore::LOG_LINES;
 use crate::on_thread;
-use crate::workload::{Symptom, Violation};
 
 /// The fewest writes after the recovery.
 const WRITES: usize = 10;
@@ -117,7 +117,7 @@ impl<'a> Trials<'a> {
         if let Some(own) = &config.own {
             own.require_success()?;
         }
-        let judged = judge_silently(dir, &config, || match patience {
+        let judged = judge_silently(dir, config.program(), config.check_limit, || match patience {
             // A stall is only a suspicion until a full trial has it too.
             Patience::Brief => Contrast::Skipped,
             Patience::Full => self.control(),
@@ -130,7 +130,10 @@ impl<'a> Trials<'a> {
             return Ok(tried);
         }
         let new = judged.assessment.findings.iter().find(|it| it.known.is_none());
-        tried.violation = new.map(|it| violation(it, &judged, dir));
+        let crashed = (judged.crashed.as_ref()).map(|node| dir.join(node).join(node_log::LOG));
+        let has_missed_writes = !judged.missed_keys.is_empty();
+        tried.violation =
+            new.map(|it| Violation::of_run(it, &judged.sentence, crashed.as_deref(), has_missed_writes));
         tried.exited = (0..config.nodes).find(|it| Some(name(*it).as_str()) == judged.crashed.as_deref());
         for node in (0..config.nodes).map(name) {
             std::fs::remove_dir_all(dir.join(node.as_str()).join(DATA))?;
@@ -191,28 +194,6 @@ fn script(scene: &Scene) -> Script {
 }
 
 const LOST_WRITE: &str = "lost-write";
-
-/// Gives a finding of the judge the symptom by which the signatures of `crash` name it.
-fn violation(finding: &Finding, judged: &Judged, dir: &Path) -> Violation {
-    let what = finding.signature.what.as_str();
-    let text = format!("the run is invalid: {}", judged.sentence);
-    if let Some(node) = judged
-        .crashed
-        .as_ref()
-        .filter(|_| what == IncidentKind::Crash.name())
-    {
-        let text = format!("the store does not keep running: {}", judged.sentence);
-        exit_violation(text, &dir.join(node).join(node_log::LOG))
-    } else if what == IncidentKind::Assertion.name() {
-        Violation::of_assertion(finding, text)
-    } else if what == IncidentKind::NoRecovery.name() {
-        Violation::new(Symptom::DoesNotOpen, text)
-    } else if what.contains("lost") || !judged.missed_keys.is_empty() {
-        Violation::new(Symptom::LostWrite, text)
-    } else {
-        Violation::new(Symptom::WrongData, text)
-    }
-}
 
 fn log_tail(dir: &Path, node: &str) -> String {
     let log = std::fs::read(dir.join(node).join(node_log::LOG)).unwrap_or_default();

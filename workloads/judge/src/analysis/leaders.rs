@@ -48,13 +48,13 @@ impl TwoLeaders {
 }
 
 /// The first leader of each term.
-pub struct Terms {
+pub struct LeaderTerms {
     /// `None` once two leaders have been reported.
     leaders: Option<BTreeMap<u64, LeaderClaim>>,
     is_forbidden: bool,
 }
 
-impl Terms {
+impl LeaderTerms {
     pub fn new(is_forbidden: bool) -> Self {
         Self {
             leaders: Some(BTreeMap::new()),
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn second_leader_of_a_term_is_a_finding_only_if_terms_are_exclusive() {
         for is_exclusive in [true, false] {
-            let mut terms = Terms::new(is_exclusive);
+            let mut terms = LeaderTerms::new(is_exclusive);
             let mut add = |term, node: &str| {
                 terms.add(
                     term,

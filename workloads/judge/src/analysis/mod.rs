@@ -29,6 +29,7 @@ pub(crate) mod summary;
 pub(crate) mod timeline;
 pub(crate) mod versions;
 
+pub(crate) use crate::results::AnomalyRecord;
 pub use audit::{Audit, FailingRequest, Reply, error_kind};
 pub use availability::Availability;
 pub use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED};
@@ -41,7 +42,6 @@ pub(crate) use faults::bypassed_links;
 pub use missing_commits::missing_commits;
 pub use numbers::{count, percent, shortened};
 pub use operations::is_mutation;
-pub(crate) use ordeal_model::results::AnomalyRecord;
 pub use summary::Conduct;
 pub use timeline::Timeline;
 

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use checker::{Analysis, Anomaly, Verdict};
-use ordeal_model::{Assessment, Blamed, Contrast, Contrasts, Control, DoubtKind, Grade, Situations, Trigger};
+use ordeal_model::{Blamed, Contrast, Contrasts, DoubtKind, Grade, Situations};
 use serde::{Deserialize, Serialize};
 
 use super::{Baseline, Checked, Judgement};
 use crate::analysis::rule::unfinished_work;
+use crate::{Assessment, Control, Trigger};
 
 /// The field of a history's header that is set if the nodes knew the same member by different addresses, because each
 /// sender had its own proxy for that member.

@@ -1,10 +1,11 @@
-//! The findings of nodes that died, and of stores that fail on the state that a crash has left.
+//! The findings of nodes that died.
 
 use checker::history::History;
 use nemesis::Record;
-use ordeal_model::{Death, Finding, IncidentKind, PANICKED, Signature};
+use ordeal_model::{Death, IncidentKind, PANICKED, Signature};
 
 use super::incident::Incident;
+use crate::Finding;
 use crate::analysis::Entry;
 
 /// `last_line` quotes the log of the node, for a history that does not.
@@ -81,17 +82,9 @@ pub(crate) fn of_death(death: &Death, status: &str) -> Finding {
     finding
 }
 
-/// The finding of `workloads crash` for a saved state on which the store failed. `known` is why the user accepts it.
-pub fn of_crash_state(signature: Signature, known: Option<String>) -> Finding {
-    Finding {
-        known,
-        ..Finding::new(signature)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use ordeal_model::unseen;
+    use crate::unseen;
 
     use super::*;
 

@@ -367,7 +367,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
-        ordeal_model::Assessment::new(Vec::new(), shortfalls(conduct, plan)).listed_doubts()
+        crate::Assessment::new(Vec::new(), shortfalls(conduct, plan)).listed_doubts()
     }
 
     fn good() -> (Conduct, Plan) {

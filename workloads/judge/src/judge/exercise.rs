@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 
 use checker::history::{History, Nanos, Outcome};
 use nemesis::FaultSpec;
-use ordeal_model::results::Validity;
+use ordeal_model::Validity;
 use ordeal_model::{
-    Change, DUMP, Difference, Dump, EXERCISE, Failing, Finding, IncidentKind, KnownBug, Ledger, Owner,
-    Purpose, Script, Signature, Stall, Stuck, WITNESSES, abridged,
+    Change, DUMP, Difference, Dump, EXERCISE, Failing, IncidentKind, KnownBug, Ledger, Owner, Purpose,
+    Script, Signature, Stall, Stuck, WITNESSES, abridged,
 };
 use serde::{Serialize, Serializer};
 
 use super::incident::Incident;
+use crate::Finding;
 use crate::analysis::Conduct;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::exercise::{request_of, setting};
@@ -27,9 +28,10 @@ fn is_exercise(history: &History) -> bool {
     history.header().model.as_deref() == Some(EXERCISE)
 }
 
-/// The result of comparing a history's dumps. It takes the place of the checker's analysis, since there is no model.
+/// The result of comparing a history's dumps, or its crash state. It takes the place of the checker's analysis.
 #[derive(Debug, Clone, Copy)]
 pub struct DumpCheck {
+    pub model: &'static str,
     pub valid: Validity,
     pub operations: usize,
     pub elapsed: Duration,
@@ -39,7 +41,7 @@ impl Serialize for DumpCheck {
     /// Writes the fields that `analysis` in `results.json` must have.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let fields = serde_json::json!({
-            "valid": self.valid, "model": EXERCISE, "operations": self.operations,
+            "valid": self.valid, "model": self.model, "operations": self.operations,
             "seconds": self.elapsed.as_secs_f64(), "subhistories": 1, "init": null, "init_guessed": false,
         });
         fields.serialize(serializer)
@@ -127,7 +129,7 @@ impl<'a> Exercised<'a> {
         findings.sort_by_cached_key(|it| {
             known
                 .iter()
-                .any(|bug| bug.signature.covers(exercised.ledger.signature(it)))
+                .any(|bug| crate::may_be_bug(exercised.ledger.signature(it), &bug.signature))
         });
         exercised.findings = findings;
         Some(exercised)
@@ -135,6 +137,7 @@ impl<'a> Exercised<'a> {
 
     pub fn check(&self) -> DumpCheck {
         DumpCheck {
+            model: EXERCISE,
             valid: match (
                 self.findings.is_empty(),
                 self.ledger.stuck.is_empty() && self.doubts().is_empty(),

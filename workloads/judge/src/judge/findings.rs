@@ -8,10 +8,7 @@ use checker::history::{Event, History, Nanos, Operation, Outcome, Value};
 use checker::program::{Violation, message, rejection, violations};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 use nemesis::Record;
-use ordeal_model::{
-    ANY, Circumstances, Doubt, DoubtKind, Finding, KnownBug, ProgramCommand, Signature, fault_kind,
-    file_pattern,
-};
+use ordeal_model::{ANY, Doubt, DoubtKind, KnownBug, ProgramCommand, Signature, fault_kind, file_pattern};
 
 use super::failure::{Breakage, anomaly_name};
 use super::incident::Incident;
@@ -23,6 +20,7 @@ use crate::analysis::disk_losses;
 use crate::analysis::events::Entry;
 use crate::analysis::operations::mutates;
 use crate::analysis::summary::Conduct;
+use crate::{Circumstances, Finding};
 
 /// The generic anomaly name for a violation that has no other name, or that was proved by checking a single key after
 /// the check of the whole history gave up (see [`CheckedRun::has_proved_part`]).

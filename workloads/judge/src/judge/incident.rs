@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::results::AnomalyRecord;
 use checker::history::{History, Nanos, Operation, Outcome};
-use ordeal_model::results::AnomalyRecord;
-use ordeal_model::{Finding, IncidentKind, Signature, Stall};
+use ordeal_model::{IncidentKind, Signature, Stall};
 
+use crate::Finding;
 use crate::analysis::operations::mutates;
 
 /// A finding, with the details that the report shows.
@@ -34,7 +35,15 @@ impl Incident {
         sentence: String,
         facts: Vec<(Nanos, String)>,
     ) -> Self {
-        let kind = kind.name().to_owned();
+        Self::named(kind.name().to_owned(), headline, sentence, facts)
+    }
+
+    pub(super) fn named(
+        kind: String,
+        headline: String,
+        sentence: String,
+        facts: Vec<(Nanos, String)>,
+    ) -> Self {
         Self {
             finding: AnomalyRecord { kind, sentence },
             headline,

@@ -6,7 +6,7 @@
 //! | evidence | files |
 //! |---|---|
 //! | a counterexample that the verifier accepts | `counterexample.rs`, `findings.rs` |
-//! | two recorded facts that cannot both hold | `contradictions.rs`, `revision_order.rs`, `exercise.rs` |
+//! | two recorded facts that cannot both hold | `contradictions.rs`, `revision_order.rs`, `exercise.rs`, `crash_state/` |
 //! | the store's own word | `crashes.rs`, `self_checks.rs` |
 //! | a contrast with a control | `recovery/`, `controls.rs` |
 //!
@@ -15,6 +15,7 @@
 mod contradictions;
 mod controls;
 mod counterexample;
+pub mod crash_state;
 pub(crate) mod crashes;
 mod doubts;
 mod exercise;
@@ -33,19 +34,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::results::Results;
 use anyhow::Result;
 use checker::Analysis;
 use checker::history::History;
-use ordeal_model::results::Results;
-use ordeal_model::{
-    Assessment, Blamed, Contrast, Doubt, DoubtKind, Finding, ProgramCommand, Signature, simulation,
-};
+use ordeal_model::{Blamed, Contrast, Doubt, DoubtKind, ProgramCommand, Signature, simulation};
 use serde::Serialize;
 
 pub use self::controls::{DIFFERENT_ADDRESSES, KnownBugRequest, Request};
 use self::counterexample::ModelCheck;
 pub use self::counterexample::{NOT_CHECKED, gave_up, undecided, violation};
-pub use self::crashes::of_crash_state;
+use self::crash_state::Rejudged;
 pub use self::exercise::{DumpCheck, Exercised};
 use self::failure::Breakage;
 pub use self::findings::may_be_known;
@@ -57,6 +56,7 @@ pub use self::self_checks::{FATAL_LOG, failed_check_in, is_about_io};
 use crate::analysis::metadata::RunMetadata;
 use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline};
 use crate::logs;
+use crate::{Assessment, Finding};
 
 /// A stored run.
 pub struct Run<'a> {
@@ -77,9 +77,10 @@ pub struct Checked<'a> {
     unread: Option<String>,
     pub conduct: Conduct,
     pub coverage: Coverage,
-    /// A run has one of these two, depending on its workload.
+    /// A run has one of these three, depending on its workload.
     model: Option<ModelCheck>,
     pub exercised: Option<Exercised<'a>>,
+    crash_state: Option<Rejudged>,
 }
 
 /// `analysis` in `results.json`.
@@ -110,8 +111,11 @@ impl<'a> Run<'a> {
     pub fn check(self) -> Result<Checked<'a>> {
         let history: &'a History = self.history;
         let ((metadata, unread), exercised) = (RunMetadata::of(history.header()), Exercised::of(history));
+        let crash_state = Rejudged::of(history, self.program)?;
+        let has_model = exercised.is_none() && crash_state.is_none();
         Ok(Checked {
-            model: exercised.is_none().then(|| self.check_model()).transpose()?,
+            model: has_model.then(|| self.check_model()).transpose()?,
+            crash_state,
             run: self,
             metadata,
             unread,
@@ -128,16 +132,31 @@ impl Checked<'_> {
     }
 
     pub fn check(&self) -> Option<Check<'_>> {
-        let dumps = self.exercised.as_ref().map(|it| Check::Dumps(it.check()));
-        self.analysis().map(Check::Model).or(dumps)
+        (self.analysis().map(Check::Model)).or(self.dump_check().map(Check::Dumps))
+    }
+
+    pub fn dump_check(&self) -> Option<DumpCheck> {
+        let of_state = self.crash_state.as_ref().map(|it| it.check);
+        self.exercised.as_ref().map(Exercised::check).or(of_state)
     }
 
     /// The findings and doubts of the run, whose faults are in `timeline`.
     pub fn judge<'a>(&'a self, timeline: &'a Timeline<'a>) -> Result<Judgement<'a>> {
         let (history, conduct) = (&**self.run.history, &self.conduct);
         let mut judgement = Judgement::default();
-        self.add_incidents(&mut judgement);
-        self.add_gaps(&mut judgement);
+        match self.crash_state.as_ref().map(|it| &it.incident) {
+            None => {
+                self.add_incidents(&mut judgement);
+                self.add_gaps(&mut judgement);
+            }
+            Some(Some(incident)) => {
+                judgement.anomalies.push(incident.finding.clone());
+                judgement.incidents.push(incident.clone());
+            }
+            // Only the trial of a failing state is stored.
+            Some(None) => (judgement.assessment).add_doubts([DoubtKind::Unconfirmed
+                .because("this state failed its check once, but passes it now. Repeat `workloads crash`")]),
+        }
         if let Some(model) = &self.model {
             judgement.notes.extend(model.notes.iter().cloned());
             self.review_model(model, conduct, &mut judgement)?;

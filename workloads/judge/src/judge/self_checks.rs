@@ -5,10 +5,11 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use checker::history::{History, Nanos};
-use ordeal_model::{Finding, IncidentKind, Signature};
+use ordeal_model::{IncidentKind, Signature};
 use regex_lite::Regex;
 
 use super::incident::Incident;
+use crate::Finding;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::summary::Conduct;
 use crate::logs::{self, LogDigest};

@@ -226,7 +226,7 @@ fn is_killed(status: Option<EndStatus>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ordeal_model::Finding;
+    use crate::Finding;
 
     use super::*;
     use crate::judge::crashes::of_death;
@@ -524,7 +524,7 @@ mod tests {
             let finding = crash(&report.replace("REASON", "gap in the log"));
             assert!(!accepts(old, finding.clone()), "{old}");
             let known = [format!("{old}=known").parse().expect("a known bug")];
-            let notes = ordeal_model::unseen(&known, std::slice::from_ref(&finding)).concat();
+            let notes = crate::unseen(&known, std::slice::from_ref(&finding)).concat();
             assert!(notes.contains(&format!("use `{}`", finding.signature)), "{notes}");
         }
     }

@@ -92,7 +92,7 @@ impl Signature {
 
     /// Whether this is a failure to recover that the frame of `bug` covers. Release 0.4.0 listed all that was stuck in
     /// one frame, as in `cas.set.some-keys`. One bug may also hit every key in one run, and only some in another.
-    pub(super) fn is_stall_within(&self, bug: &Self) -> bool {
+    pub fn is_stall_within(&self, bug: &Self) -> bool {
         let Some((own, listed)) = self
             .frame
             .as_ref()
@@ -139,7 +139,7 @@ impl Signature {
     }
 
     /// Whether it is a crash whose words give no reason, such as an exit status or a runtime's closing line.
-    pub(super) fn lacks_reason(&self) -> bool {
+    pub fn lacks_reason(&self) -> bool {
         let mut anomalies = self.what.split('|');
         anomalies.any(|it| it == IncidentKind::Crash.name() || it == ANY)
             && self.line.as_deref().is_some_and(super::runtime::gives_no_reason)
@@ -156,7 +156,7 @@ impl Signature {
     }
 
     /// Whether this kind of bug makes the system stop serving requests, or makes the run end early.
-    pub(crate) fn stops_the_run(&self) -> bool {
+    pub fn stops_the_run(&self) -> bool {
         let kinds = [
             IncidentKind::Crash,
             IncidentKind::NoRecovery,
@@ -276,31 +276,5 @@ impl TryFrom<String> for Signature {
 impl From<Signature> for String {
     fn from(signature: Signature) -> Self {
         signature.to_string()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::finding::Finding;
-
-    #[test]
-    fn stall_fits_released_signatures_but_not_another_function_or_error() {
-        for (known, expected) in [
-            ("no-recovery", [true, true]),
-            ("no-recovery at cas", [true, true]),
-            ("no-recovery at cas.set", [true, true]),
-            ("no-recovery at some-keys", [false, true]),
-            ("no-recovery at get.some-keys", [false, true]),
-            ("no-recovery at cas/some-keys: N locked", [true, true]),
-            ("no-recovery at cas/some-keys: N loading", [false, false]),
-            ("no-recovery at set/some-keys: N locked", [false, false]),
-        ] {
-            let fits = |is_of_keys| {
-                Finding::new(Signature::of_stall("cas", is_of_keys, "409 locked"))
-                    .fits(&known.parse().expect("a signature"))
-            };
-            assert_eq!([false, true].map(fits), expected, "{known}");
-        }
     }
 }

@@ -57,13 +57,13 @@ fn without_random_parts(name: &str) -> String {
 }
 
 /// The tokens of a message, without the fields before `msg` and the name of a thread that panicked.
-pub(super) fn tokens(line: &str) -> impl Iterator<Item = &str> {
+pub fn tokens(line: &str) -> impl Iterator<Item = &str> {
     let message = line.split_once("\"msg\":").map_or(line, |(_, message)| message);
     let message = message.find(PANICKED).map_or(message, |at| &message[at..]);
     message.split(|c: char| c.is_whitespace() || "\"'`=,()[]{}".contains(c))
 }
 
-pub(super) fn is_variable(token: &str) -> bool {
+pub fn is_variable(token: &str) -> bool {
     token.contains(|c: char| c == '/' || c.is_ascii_digit()) || token.contains(crate::secrets::STAND_IN)
 }
 
@@ -74,7 +74,7 @@ fn words(token: &str) -> impl Iterator<Item = &str> {
 
 /// The form in which messages are compared: no numbers, times, ids, addresses or paths. Users' files hold signatures in
 /// this form, so it must not change.
-pub(super) fn constant_words(line: &str) -> String {
+pub fn constant_words(line: &str) -> String {
     let constant = tokens(line).filter(|token| !is_variable(token));
     Vec::from_iter(constant.flat_map(words)).join(" ")
 }
@@ -109,7 +109,7 @@ pub(super) fn readable_words(message: &str, is_log_line: bool) -> String {
 }
 
 /// The file's name and the line in a token such as `src/wal.rs:12:5` or `/data/wal`.
-pub(super) fn named_file(token: &str) -> Option<(String, Option<u32>)> {
+pub fn named_file(token: &str) -> Option<(String, Option<u32>)> {
     let mut parts = token.rsplit('/').next()?.split(':');
     let name = file_pattern(parts.next()?.trim_end_matches(['.', ';']));
     let line = parts.next().and_then(|line| line.parse().ok());

@@ -1,4 +1,4 @@
-//! What a run stores: its folder, its history and its results.
+//! What a run stores: its folder and its history.
 
 pub(crate) mod disks;
 pub(crate) mod folder;
@@ -12,7 +12,6 @@ pub(crate) mod recorder;
 pub(crate) mod redacted;
 pub(crate) mod replicas;
 pub(crate) mod responses;
-pub(crate) mod results;
 pub(crate) mod ring;
 pub(crate) mod simulation;
 pub(crate) mod system_files;

@@ -86,7 +86,7 @@ pub(crate) fn seen() -> Vec<String> {
 }
 
 /// `words` without those that redaction may have taken from a message.
-pub(crate) fn without_secret_words(words: &str) -> String {
+pub fn without_secret_words(words: &str) -> String {
     let secrets = all_secrets();
     let plain = Vec::from_iter(
         secrets

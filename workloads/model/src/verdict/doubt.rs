@@ -98,7 +98,7 @@ impl DoubtKind {
     }
 
     /// Whether this kind of doubt can be a mere side effect of a bug that stopped the system partway through the run.
-    pub(super) fn follows_from_a_stop(self) -> bool {
+    pub fn follows_from_a_stop(self) -> bool {
         matches!(
             self,
             Self::DumpsNotCompared

@@ -128,7 +128,7 @@ impl From<Situation> for String {
 pub type Situations = BTreeMap<Situation, u64>;
 
 /// Reads situations, without those that only a later version knows.
-pub(crate) fn known<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Situations>, D::Error> {
+pub fn known_situations<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Situations>, D::Error> {
     let parse = |(name, count): (String, u64)| Some((name.parse::<Situation>().ok()?, count));
     let named = Option::<BTreeMap<String, u64>>::deserialize(input)?;
     Ok(named.map(|named| named.into_iter().filter_map(parse).collect()))

@@ -14,12 +14,12 @@ use std::collections::BTreeSet;
 
 use checker::history::{Nanos, OpId, Operation, Outcome};
 use ordeal_judge::fates::{Fate, MissedWrite};
+use ordeal_judge::results::Cause;
 use ordeal_judge::{
     Breakage, Discrepancy, FaultRecord, Observations, Symptom, WrongBalance, count, describe,
     is_acknowledged_write, mutates,
 };
 use ordeal_model::fault_kind;
-use ordeal_model::results::Cause;
 use serde::Serialize;
 
 use self::cause::CauseKind;

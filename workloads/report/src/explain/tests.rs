@@ -6,9 +6,9 @@ mod moment;
 use std::ops::Deref;
 
 use checker::{CheckOptions, Verdict};
-use ordeal_judge::{Baseline, CheckedRun, Conduct, Coverage, Timeline, incidents};
-use ordeal_model::results::AnomalyRecord;
-use ordeal_model::{Contrast, Finding, Signature};
+use ordeal_judge::results::AnomalyRecord;
+use ordeal_judge::{Baseline, CheckedRun, Conduct, Coverage, Finding, Timeline, incidents};
+use ordeal_model::{Contrast, Signature};
 use serde_json::{Value, json};
 
 use super::*;

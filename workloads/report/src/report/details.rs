@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ordeal_judge::{DumpCheck, Incident, LogDigest};
-use ordeal_model::Assessment;
+use ordeal_judge::{Assessment, DumpCheck, Incident, LogDigest};
 
 use super::exhibits::Exhibits;
 use super::onset::OnsetDetails;

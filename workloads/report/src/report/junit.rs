@@ -157,7 +157,12 @@ fn verdict_case(input: &ReportInput<'_>, brief: &Brief) -> Case {
     // Each difference has a case of its own.
     if let Some(dumps) = brief.dumps {
         return Case {
-            name: "dumps compared".to_owned(),
+            name: if dumps.model == ordeal_model::EXERCISE {
+                "dumps compared"
+            } else {
+                "state checked"
+            }
+            .to_owned(),
             seconds: dumps.elapsed.as_secs_f64(),
             problem: None,
         };

@@ -49,10 +49,10 @@ mod tests;
 
 use checker::Analysis;
 use checker::history::{History, Nanos};
-use ordeal_judge::Availability;
 use ordeal_judge::node_log::LogExcerpt;
-use ordeal_model::results::Cause;
-use ordeal_model::{Assessment, Validity};
+use ordeal_judge::results::Cause;
+use ordeal_judge::{Assessment, Availability};
+use ordeal_model::Validity;
 
 pub use details::{Details, FollowUp};
 pub use escape::{Escaped, markdown};
@@ -64,8 +64,8 @@ pub use html::{html, plot};
 pub use junit::{junit, junit_of_one};
 pub use log_leads::LogLead;
 pub use onset::OnsetDetails;
+pub(crate) use ordeal_judge::results::AnomalyRecord;
 pub(crate) use ordeal_judge::{count, percent};
-pub(crate) use ordeal_model::results::AnomalyRecord;
 pub(crate) use shell::hash_source;
 pub use shell::{STYLE, document};
 pub use subject::Subject;

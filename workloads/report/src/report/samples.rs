@@ -7,9 +7,11 @@ use checker::history::{Event, EventKind, Header, History, Nanos, OpId, Outcome a
 use checker::{
     Analysis, Anomaly, CoreOperation, Counterexample, CycleEdge, Limit, Prefix, Stand, Verdict, Witness,
 };
-use ordeal_judge::{Availability, Baseline, Breakage, Conduct, Coverage, anomaly_name, incidents};
-use ordeal_model::results::Cause;
-use ordeal_model::{Assessment, DoubtKind, Signature};
+use ordeal_judge::results::Cause;
+use ordeal_judge::{
+    Assessment, Availability, Baseline, Breakage, Conduct, Coverage, anomaly_name, incidents,
+};
+use ordeal_model::{DoubtKind, Signature};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -476,10 +478,9 @@ impl ReportInput<'_> {
     pub(super) fn assessment(&self) -> Assessment {
         let violation = super::counterexample::counterexample(self).map(|found| anomaly_name(found.anomaly));
         let anomalies = self.run.anomalies.iter().map(|it| &it.kind);
-        let findings = violation
-            .iter()
-            .chain(anomalies)
-            .map(|it| ordeal_model::Finding::new(Signature::new(it)));
+        let findings = violation.iter().chain(anomalies).map(|it| {
+            serde_json::from_value(serde_json::json!({"signature": Signature::new(it)})).expect("a finding")
+        });
         let doubts = self.run.doubts.iter().map(|it| DoubtKind::Legacy.because(it));
         Assessment::new(
             findings.collect(),

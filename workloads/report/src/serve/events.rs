@@ -29,7 +29,7 @@ pub(super) fn stream(mut tail: Tail, folder: PathBuf, place: OwnedSemaphorePermi
         let mut last = None;
         loop {
             // Look for the results before reading the history, so that the last view includes all of the history.
-            let over = folder.join(ordeal_model::results::FILE).is_file();
+            let over = folder.join(ordeal_judge::results::FILE).is_file();
             let read = tokio::task::block_in_place(|| tail.read());
             let view = tail.view();
             still = if last.as_ref() == Some(&view) {

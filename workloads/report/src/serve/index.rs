@@ -6,8 +6,10 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use ordeal_model::results::{Results, Validity};
-use ordeal_model::{is_run, results, runs_below};
+use ordeal_judge::results;
+use ordeal_judge::results::Results;
+use ordeal_model::Validity;
+use ordeal_model::{is_run, runs_below};
 use parking_lot::Mutex;
 use serde::Deserialize;
 

@@ -253,7 +253,7 @@ pub(super) fn mark(state: State) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ordeal_model::results::Results;
+    use ordeal_judge::results::Results;
 
     use super::super::route;
     use super::*;

@@ -97,6 +97,11 @@ impl Settings {
         self.ops.is_some() || !self.weights.is_empty() || !self.reserve.is_empty()
     }
 
+    /// The program of a user's own workload.
+    pub fn program(&self) -> Option<&ordeal_model::ProgramCommand> {
+        self.own.as_ref().map(|own| &own.command)
+    }
+
     /// The recovery limit at the start of a run. The run raises it if the system turns out to be slow.
     pub fn least_recovery_limit(&self) -> Duration {
         let given = self.recovery.and_then(|range| range.max);

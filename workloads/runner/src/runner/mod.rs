@@ -119,7 +119,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     }
     let disks =
         outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
-    let program = config.own.as_ref().map(|own| &own.command);
+    let program = config.program();
     let code = conclude(dir.path(), config.check_limit, program, Some(&signals), disks)?;
     // On a full disk the links cannot be updated, but the verdict must still be reported.
     let folder = latest.unwrap_or_else(|error| {
@@ -143,7 +143,7 @@ fn create_folder(config: &Settings) -> Result<RunDir> {
         return Ok(dir);
     }
     config.save(dir.path())?;
-    let program = config.own.as_ref().map(|own| &own.command);
+    let program = config.program();
     program
         .map(|command| program_copy::keep(command, dir.path()))
         .transpose()?;

@@ -7,12 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ordeal_judge::KnownBugRequest;
-use ordeal_model::results::Validity;
-use ordeal_model::{
-    AnyWorkload, Control, Observation, Recurrence, Required, Situation, Trigger, fault_kind, includes,
-    principal,
-};
+use ordeal_judge::{Control, KnownBugRequest, Observation, Recurrence, Required, Trigger, principal};
+use ordeal_model::Validity;
+use ordeal_model::{AnyWorkload, Situation, fault_kind, includes};
 
 use super::Controls;
 use crate::campaign::Verdict;

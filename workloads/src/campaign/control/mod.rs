@@ -11,8 +11,8 @@ use std::sync::mpsc;
 use anyhow::Result;
 use nemesis::FaultPlan;
 use nix::sys::signal::{Signal, raise};
-use ordeal_judge::Request;
-use ordeal_model::{Contrast, Control, Grade};
+use ordeal_judge::{Control, Request};
+use ordeal_model::{Contrast, Grade};
 use ordeal_runner::control::{save, save_contrast};
 use ordeal_runner::{RunSpec, Schedule, Settings};
 

@@ -18,7 +18,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use ordeal_model::{Demands, DoubtKind, Review, Signature, Validity, Workload};
+use ordeal_judge::{Demands, Review};
+use ordeal_model::{DoubtKind, Signature, Validity, Workload};
 use ordeal_runner::Settings;
 
 pub(crate) use limit::Limit;

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::statvfs::{Statvfs, statvfs};
-use ordeal_model::{Company, Links};
+use ordeal_judge::Company;
+use ordeal_model::Links;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

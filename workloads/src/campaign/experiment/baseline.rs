@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use ordeal_cluster::sha256;
-use ordeal_model::{Evidence, Rate, SystemFiles, origin, write_whole};
+use ordeal_judge::{Evidence, Rate};
+use ordeal_model::{SystemFiles, origin, write_whole};
 use ordeal_runner::Settings;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

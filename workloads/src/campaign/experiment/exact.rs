@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use ordeal_cluster::Branch;
-use ordeal_model::results::Validity;
+use ordeal_judge::Recurrence;
+use ordeal_model::Validity;
 use ordeal_model::simulation::{Divergence, Record};
-use ordeal_model::{Recurrence, write_whole};
+use ordeal_model::write_whole;
 use ordeal_runner::{RunSpec, Settings};
 
 use super::live::{job, observe, run_in_budget};

@@ -7,9 +7,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use ordeal_model::{
-    ANY, Arrivals, DurationRange, Finding, KnownBug, Observation, Recurrence, Required, Review, Signature,
-};
+use ordeal_judge::{Finding, Observation, Recurrence, Required, Review};
+use ordeal_model::{ANY, Arrivals, DurationRange, KnownBug, Signature};
 use ordeal_runner::{RunSpec, Settings};
 use rand::{RngExt, SeedableRng};
 

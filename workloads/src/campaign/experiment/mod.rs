@@ -12,7 +12,7 @@ mod recipe;
 mod subject;
 
 use anyhow::Result;
-use ordeal_model::Recurrence;
+use ordeal_judge::Recurrence;
 
 pub(super) use baseline::{Baseline, edition, fingerprint, is_untouched};
 pub(super) use exact::{Exact, Sequel};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use ordeal_model::{Recurrence, Situation};
+use ordeal_judge::Recurrence;
+use ordeal_model::Situation;
 use ordeal_runner::removes_leader;
 
 use super::Recipe;

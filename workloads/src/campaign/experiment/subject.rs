@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::FaultPlan;
-use ordeal_model::{Finding, REDUCED_SCRIPT, origin, principal, script_file};
+use ordeal_judge::{Finding, principal};
+use ordeal_model::{REDUCED_SCRIPT, origin, script_file};
 use ordeal_runner::{RunSpec, Settings};
 
 use super::Recipe;
@@ -29,7 +30,7 @@ pub(crate) struct Subject {
 impl Subject {
     /// Reads the folder, and runs none of its programs.
     pub(crate) fn open(folder: &Path) -> Result<Self> {
-        let folder = &ordeal_model::Control::failed_run(folder).unwrap_or_else(|| folder.to_owned());
+        let folder = &ordeal_judge::Control::failed_run(folder).unwrap_or_else(|| folder.to_owned());
         let shown = folder.display();
         let folder = folder
             .canonicalize()

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ordeal_crash::{Coverage, Crash, FindingResult, Summary};
-use ordeal_model::search::prevents_pass;
-use ordeal_model::{Assessment, Demands, DoubtKind, Grade, Review, folders, owned};
+use ordeal_judge::search::prevents_pass;
+use ordeal_judge::{Assessment, Demands, Review};
+use ordeal_model::{DoubtKind, Grade, folders, owned};
 use ordeal_runner::{Flag, RunSpec};
 use serde::Serialize;
 

@@ -22,8 +22,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use ordeal_model::search::End;
-use ordeal_model::{Grade, Review, folders, owned, write_whole};
+use ordeal_judge::Review;
+use ordeal_judge::search::End;
+use ordeal_model::{Grade, folders, owned, write_whole};
 use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, Settings, fuse_error, workload};
 
 pub(crate) use args::HuntArgs;

@@ -569,7 +569,7 @@ fn crash_turn_prevents_a_pass_only_if_something_failed() {
         let out = tempfile::tempdir().expect("a folder");
         store_turn(&hunt, out.path(), &cluster_turn(&[kind.because("why")]));
         let stage = CrashStage::read(out.path()).expect("results");
-        let prevents_pass = ordeal_model::search::prevents_pass(&stage.assessment);
+        let prevents_pass = ordeal_judge::search::prevents_pass(&stage.assessment);
         assert_eq!(prevents_pass, !may_pass, "{kind:?}");
     }
 }
@@ -1569,11 +1569,11 @@ fn table_lists_the_settings_that_no_run_drew() {
 
 #[test]
 fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
+    use ordeal_judge::search::Contribution;
     use ordeal_model::DoubtKind;
     use ordeal_model::DoubtKind::{
         CheckUndecided, FaultHadNoEffect, TooFewOperations, Unrecovered, UnrecoveredWithExcuse,
     };
-    use ordeal_model::search::Contribution;
 
     let mut entry = default_run(all_once(""));
     entry.trial.verdict = Verdict::Unknown(vec!["any words".to_owned()]);

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use ordeal_model::{Rate, Recurrence};
+use ordeal_judge::{Rate, Recurrence};
 
 use super::ledger::Ledger;
 use super::search::Reducer;

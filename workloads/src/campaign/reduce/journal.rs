@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use ordeal_model::{Rate, Recurrence, Required, Situation};
+use ordeal_judge::{Rate, Recurrence, Required};
+use ordeal_model::Situation;
 use serde::{Deserialize, Serialize};
 
 use crate::campaign::experiment::Recipe;

@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ordeal_model::{Finding, Rate, Recurrence, Signature, includes, listed, weaker};
+use ordeal_judge::{Finding, Rate, Recurrence, listed};
+use ordeal_model::{Signature, includes, weaker};
 
 use crate::campaign::experiment::{Change, Recipe};
 

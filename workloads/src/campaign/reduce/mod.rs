@@ -20,9 +20,10 @@ use std::{fmt, fs};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ordeal_judge::{EXPLAINED, Finding, Rate, Recurrence, listed};
 use ordeal_model::origin::confirm_programs;
 use ordeal_model::simulation::Onset;
-use ordeal_model::{EXPLAINED, Finding, Rate, Recurrence, Script, listed, owned, runs_below, write_whole};
+use ordeal_model::{Script, owned, runs_below, write_whole};
 use ordeal_runner::{Settings, command_on, duration, latest};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use ordeal_cluster::Branch;
-use ordeal_model::Rate;
+use ordeal_judge::Rate;
 use ordeal_model::simulation::Onset;
 
 use crate::campaign::Executor;

@@ -4,9 +4,8 @@ use std::path::Path;
 
 use anyhow::Result;
 use nemesis::FaultSpec;
-use ordeal_model::{
-    EXPLAINED, REDUCED_SCRIPT, Rate, Recurrence, Required, Script, assignments, minimize, write_whole,
-};
+use ordeal_judge::{EXPLAINED, Rate, Recurrence, Required};
+use ordeal_model::{REDUCED_SCRIPT, Script, assignments, minimize, write_whole};
 use ordeal_runner::Settings;
 
 use super::{RESULT, Reduced, Size, update_reports};

@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use ordeal_model::{Rate, fault_kind};
+use ordeal_judge::Rate;
+use ordeal_model::fault_kind;
 use ordeal_runner::storm;
 
 use super::ledger::{LONG_CALM, Ledger};

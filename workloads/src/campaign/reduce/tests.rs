@@ -1,6 +1,7 @@
 //! The search and its evidence, against simulated bugs.
 
-use ordeal_model::{Reproduction, Signature, includes};
+use ordeal_judge::Reproduction;
+use ordeal_model::{Signature, includes};
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -17,6 +18,10 @@ const FAULTS: [&str; 8] = [
     "partition",
     "clock",
 ];
+
+fn stored(what: &str) -> Finding {
+    serde_json::from_value(serde_json::json!({"signature": Signature::new(what)})).expect(what)
+}
 
 /// How many faults of a recipe include this kind.
 fn count(recipe: &Recipe, kind: &str) -> i32 {
@@ -55,7 +60,7 @@ fn search(
         is_cut_short: false,
     };
     search.run().expect("no errors");
-    (ledger.explain(Finding::new(Signature::new("lost-write"))), budget)
+    (ledger.explain(stored("lost-write")), budget)
 }
 
 /// A bug with this chance in each run.
@@ -203,7 +208,7 @@ fn another_bug_is_neither_followed_nor_counted_as_a_pass() {
 fn bug_that_never_returns_uses_the_budget_and_has_no_evidence() {
     let (finding, left) = search(&mut ledger(), 2000.0, |_| Recurrence::Passed);
     assert!(left < 46.0, "{left}");
-    assert_eq!(finding, Finding::new(Signature::new("lost-write")));
+    assert_eq!(finding, stored("lost-write"));
 }
 
 /// Searches for three minutes for a finding with the symptom `own`. Each fault of the kind `needed` causes the bug with
@@ -237,7 +242,7 @@ fn explained(seed: u64, own: &str, needed: &str, chance: f64, symptoms: &[&str])
         is_cut_short: false,
     };
     search.run().expect("no errors");
-    ledger.explain(Finding::new(Signature::new(own)))
+    ledger.explain(stored(own))
 }
 
 #[test]
@@ -274,7 +279,7 @@ fn recorded(outcomes: &[Recurrence], control: &Recurrence) -> Finding {
     ] {
         ledger.runs.extend(vec![(recipe, control.clone()); 3]);
     }
-    ledger.explain(Finding::new(Signature::new("divergence")))
+    ledger.explain(stored("divergence"))
 }
 
 #[test]
@@ -367,9 +372,7 @@ fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Recurrence) -> (
         is_cut_short: false,
     };
     search.run().expect("no errors");
-    let signature = ledger
-        .explain(Finding::new(Signature::new("lost-write")))
-        .signature;
+    let signature = ledger.explain(stored("lost-write")).signature;
     (signature.needs.into_iter().flatten().collect(), ledger)
 }
 

@@ -1,6 +1,7 @@
 //! The last line of a replay.
 
-use ordeal_model::{Decision, Rate, Recurrence, Situation, Waiver, listed};
+use ordeal_judge::{Decision, Rate, Recurrence, Waiver, listed};
+use ordeal_model::Situation;
 
 pub(super) const REPRODUCED: &str = "REPRODUCED: the bug is still there.";
 

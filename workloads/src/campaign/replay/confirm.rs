@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use checker::history::{self, History};
-use ordeal_judge::Exercised;
 use ordeal_judge::consistency::accepts_now;
-use ordeal_model::{Decision, REDUCED_SCRIPT, Recurrence, Required, write_whole};
+use ordeal_judge::{Decision, Exercised, Recurrence, Required};
+use ordeal_model::{REDUCED_SCRIPT, write_whole};
 
 use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};

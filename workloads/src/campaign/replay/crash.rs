@@ -7,12 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nemesis::Span;
-use ordeal_crash::{Crash, FindingResult, NO_SCENARIO, RESULTS, Summary, findings, is_same_bug};
-use ordeal_judge::of_crash_state;
-use ordeal_model::{
-    Doubt, DoubtKind, Finding, KnownBug, Observation, Rate, Recurrence, Signature, Situation, includes,
-    origin, with_packed_scripts,
-};
+use ordeal_crash::{Crash, FindingResult, NO_SCENARIO, RESULTS, Summary, findings};
+use ordeal_judge::crash_state::is_same_bug;
+use ordeal_judge::{Finding, Observation, Rate, Recurrence};
+use ordeal_model::{Doubt, DoubtKind, KnownBug, Signature, Situation, includes, origin, with_packed_scripts};
 
 use super::ReplayArgs;
 use crate::campaign::{Executor, Job};
@@ -169,11 +167,10 @@ impl CrashReplay {
         }
         let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
         let blind_spots = Vec::from_iter(found.iter().flat_map(Finding::blind_spots));
-        let joined = now.findings.iter().flat_map(|it| {
-            it.joined
-                .iter()
-                .map(|signature| of_crash_state(signature.clone(), it.known.clone()))
-        });
+        let joined = now
+            .findings
+            .iter()
+            .flat_map(|it| it.joined.iter().map(|signature| it.finding(signature)));
         found.extend(joined.filter(|it| is_back(&self.bug, it)));
         found.retain(|it| it.known.is_none() || is_back(&self.bug, it));
         let outcome = Recurrence::of(
@@ -226,7 +223,11 @@ mod tests {
             ("does-not-open needs kill", false),
         ] {
             let bug = parse("lost-write needs power-failure in wal");
-            assert_eq!(is_back(&bug, &Finding::new(parse(found))), expected, "{found}");
+            assert_eq!(
+                is_back(&bug, &FindingResult::default().finding(&parse(found))),
+                expected,
+                "{found}"
+            );
         }
     }
 }

@@ -15,10 +15,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use ordeal_cluster::Stop;
-use ordeal_model::{
-    Decision, Evidence, KnownBug, Observation, Rate, Recurrence, Required, Side, Signature, Terms, Waiver,
-    decide, measure, origin, principal, results_below,
+use ordeal_judge::{
+    Decision, Evidence, Observation, Rate, Recurrence, Required, Side, Terms, Waiver, decide, measure,
+    principal,
 };
+use ordeal_model::{KnownBug, Signature, origin, results_below};
 use ordeal_runner::{Settings, duration, latest};
 
 use super::experiment::{

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use ordeal_cluster::{AFTER_EXEC, Simulation, Stop};
-use ordeal_model::{Recurrence, Required};
+use ordeal_judge::{Recurrence, Required};
 use ordeal_runner::{command_on, run_to_stop};
 
 use crate::campaign::experiment::{Exact, LiveRunner, Recipe, Subject};

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use ordeal_model::{Review, owned};
+use ordeal_judge::Review;
+use ordeal_model::owned;
 use ordeal_runner::{RunSpec, Settings, command_on, duration};
 
 use super::reduce::{Reduced, ReductionArgs};

@@ -12,8 +12,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use ordeal_crash::Summary;
-use ordeal_model::results::Results;
-use ordeal_model::{Assessment, Grade, Validity, origin, results, results_below};
+use ordeal_judge::results::Results;
+use ordeal_judge::{Assessment, results};
+use ordeal_model::{Grade, Validity, origin, results_below};
 use serde::Deserialize;
 
 pub(crate) use annotate::{AnnotateArgs, annotate};

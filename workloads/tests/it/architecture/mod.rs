@@ -60,32 +60,6 @@ fn the_code_that_verifies_a_verdict_imports_nothing_from_the_search() {
 }
 
 #[test]
-fn only_the_judge_constructs_findings() {
-    let constructs =
-        regex_lite::Regex::new(r"\b(Finding::(new|default)\(|Incident::new\(|[=(|] ?Finding \{)").unwrap();
-    let mut builders = BTreeSet::new();
-    let modules = WORKLOADS.into_iter().flat_map(|package| {
-        let modules = Vec::from_iter(imports_of(package).modules().cloned());
-        modules.into_iter().map(move |module| (package, module))
-    });
-    for (package, module) in modules {
-        let stem = Path::new(ROOT).join(package).join("src").join(module.join("/"));
-        let text = fs::read_to_string(stem.with_extension("rs"))
-            .or_else(|_| fs::read_to_string(stem.join("mod.rs")))
-            .or_else(|_| fs::read_to_string(stem.join("lib.rs")));
-        if constructs.is_match(text.unwrap().split("\n#[cfg(test)]\nmod tests {").next().unwrap()) {
-            builders.insert(if package == "workloads/judge" {
-                "judge".to_owned()
-            } else {
-                module.join("::")
-            });
-        }
-    }
-    // The second defines the type.
-    assert_eq!(builders, ["judge", "finding"].map(str::to_owned).into());
-}
-
-#[test]
 fn the_rules_see_through_re_exports_and_macros_and_skip_tests() {
     let src = tempfile::tempdir().unwrap();
     fs::create_dir(src.path().join("high")).unwrap();

@@ -55,9 +55,10 @@ impl<'a> Observations<'a> {
             _ if self
                 .findings
                 .first()
-                .is_some_and(|it| it.kind == IncidentKind::StateDiffers.name()) =>
+                .is_some_and(|it| it.kind == IncidentKind::StateDiffers.name())
+                || self.history.header().model.as_deref() == Some(crate::judge::crash_state::MODEL) =>
             {
-                // Its script shows which faults it needs.
+                // Its script, or the search for its cause, shows which faults it needs.
                 (Other, Scope::of_nodes(self.timeline, None, Nanos(0), Nanos(0)))
             }
             (AppliedTwice | FailedButApplied | Garbage, _) => (named, self.proof_scope()),

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
-use ordeal_model::{Finding, IncidentKind, Signature};
+use ordeal_model::{IncidentKind, Signature};
 
 use super::{Baseline, FEWEST_FAILURES, first_fault, starved_ms};
+use crate::Finding;
 use crate::analysis::audit::{Audit, FailingRequest, Reply, error_kind};
 use crate::analysis::numbers::seconds;
 use crate::analysis::operations::has_result;

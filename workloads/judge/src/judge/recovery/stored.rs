@@ -2,10 +2,11 @@
 //!
 //! Those runs have no control, and the oldest have no audit, so their `results.json` says which stalls are findings.
 
+use crate::results::Results;
 use checker::history::Nanos;
-use ordeal_model::results::Results;
-use ordeal_model::{Doubt, DoubtKind, Finding, IncidentKind};
+use ordeal_model::{Doubt, DoubtKind, IncidentKind};
 
+use crate::Finding;
 use crate::judge::incident::Incident;
 
 /// Limits the stalls among `incidents` to those that `stored` has, and takes its doubt.

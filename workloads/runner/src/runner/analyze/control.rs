@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ordeal_cluster::{Link, guest};
-use ordeal_judge::Request;
-use ordeal_model::{Blamed, Contrast, Contrasts, Control, link, link_names, write_whole};
+use ordeal_judge::{Control, Request};
+use ordeal_model::{Blamed, Contrast, Contrasts, link, link_names, write_whole};
 
 use crate::config::Settings;
 use crate::runner::process::signals::Signals;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use ordeal_judge::{Checked, Exercised, Judgement, Request, RunMetadata, Timeline, node_log, violation};
+use ordeal_judge::results::AnomalyRecord;
+use ordeal_judge::{Checked, Judgement, Request, RunMetadata, Timeline, node_log, violation};
 use ordeal_model::Script;
-use ordeal_model::results::AnomalyRecord;
 use ordeal_report::{Details, Diagnosis, OnsetDetails};
 
 use super::follow_up;
@@ -51,7 +51,7 @@ fn explain<'a>(checked: &'a Checked<'a>, judgement: &Judgement<'_>) -> Result<Ex
     );
     let mut details = Details {
         assessment: assessment.clone(),
-        dumps: checked.exercised.as_ref().map(Exercised::check),
+        dumps: checked.dump_check(),
         incidents: judgement.incidents.clone(),
         follow_up: follow_up::of(dir, findings, &metadata.known_bugs, &doubts),
         ..Details::default()

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use nemesis::FaultPlan;
 use nemesis::plan::FaultStep;
-use ordeal_judge::Breakage;
-use ordeal_model::{Control, Finding, KnownBug, Signature, fault_kind, principal, unseen_in_run};
+use ordeal_judge::{Breakage, Control, Finding, principal, unseen_in_run};
+use ordeal_model::{KnownBug, Signature, fault_kind};
 use ordeal_report::{Diagnosis, FollowUp};
 
 use crate::config::command_on;

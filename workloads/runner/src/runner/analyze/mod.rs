@@ -20,8 +20,9 @@ use anyhow::{Result, bail};
 use checker::ModelName;
 use checker::history::History;
 use nemesis::os::out::one_line;
+use ordeal_judge::results;
 use ordeal_model::disks::DiskRecord;
-use ordeal_model::{Grade, ProgramCommand, Validity, owned, program_copy, redacted, results};
+use ordeal_model::{Grade, ProgramCommand, Validity, owned, program_copy, redacted};
 use ordeal_report::{Brief, ReportInput};
 
 use super::process::signals::Signals;

@@ -6,10 +6,10 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use checker::Analysis;
 use checker::history::Nanos;
-use ordeal_judge::{Check, Conduct, Coverage, violation};
+use ordeal_judge::results::Violation;
+use ordeal_judge::{Check, Conduct, Coverage, results, violation};
 use ordeal_model::redacted::{remember, write_report};
-use ordeal_model::results::Violation;
-use ordeal_model::{Validity, results, script_file, write_whole};
+use ordeal_model::{Validity, script_file, write_whole};
 use ordeal_report::{Brief, Details, Diagnosis, ReportInput};
 
 use super::examine::Examined;

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use checker::history::History;
-use ordeal_judge::{Request, violation};
-use ordeal_model::{Assessment, Contrast, Control, Grade, program_copy};
+use ordeal_judge::{Assessment, Control, Request, violation};
+use ordeal_model::{Contrast, Grade, ProgramCommand, program_copy};
 use ordeal_report::{Brief, ReportInput};
 
 use super::control;
 use super::examine::examine;
 use super::run_info::run_info;
 use super::save::save;
-use crate::config::Settings;
 
 /// What the judge says about a run.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -32,15 +32,15 @@ pub struct Judged {
 /// `without_faults` gives the control of a stall.
 pub fn judge_silently(
     dir: &Path,
-    config: &Settings,
+    program: Option<&ProgramCommand>,
+    check_limit: Duration,
     without_faults: impl Fn() -> Contrast,
 ) -> Result<Judged> {
     let history = Arc::new(History::open(dir.join("history.jsonl"), &Default::default())?);
-    let program = config.own.as_ref().map(|own| &own.command);
     let run = ordeal_judge::Run {
         dir,
         history: &history,
-        limit: config.check_limit,
+        limit: check_limit,
         program,
         signal: None,
     };

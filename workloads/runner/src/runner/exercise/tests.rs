@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::{FaultKind, FaultSpec, Target};
-use ordeal_judge::Exercised;
-use ordeal_model::{Finding, KnownBug, Parser, Sequences, ValueSets};
+use ordeal_judge::{Exercised, Finding};
+use ordeal_model::{KnownBug, Parser, Sequences, ValueSets};
 use rand::rngs::ChaCha12Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -79,7 +79,7 @@ fn run_with(store: Simulated, options: Options, templates: &[&str], seed: u64) -
     let exercised = Exercised::of(&history).expect("its model is exercise");
     let signatures = exercised.incidents().into_iter().filter_map(|it| it.signature);
     let is_known = |it: &String| {
-        let finding = Finding::new(it.parse::<ordeal_model::Signature>().expect(it));
+        let finding: Finding = serde_json::from_value(serde_json::json!({"signature": it})).expect(it);
         session
             .options
             .known

@@ -173,7 +173,7 @@ impl<T: Testbed> Exerciser<T> {
             self.options
                 .known
                 .iter()
-                .any(|bug| bug.signature.covers(signature.clone()))
+                .any(|bug| ordeal_judge::may_be_bug(signature.clone(), &bug.signature))
         })
     }
 

@@ -50,13 +50,7 @@ pub(crate) fn run(config: &Settings) -> Result<u8> {
     }
     let folder = dir.finish().unwrap_or_else(|_| dir.path().to_owned());
     outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
-    let code = conclude(
-        dir.path(),
-        config.check_limit,
-        config.own.as_ref().map(|own| &own.command),
-        None,
-        None,
-    )?;
+    let code = conclude(dir.path(), config.check_limit, config.program(), None, None)?;
     report_is_in(&folder);
     nemesis::say!("{}", closing_line(code, &folder));
     Ok(code)

@@ -17,7 +17,7 @@ use crate::runner::analyze::{closing_line, conclude, report_is_in};
 
 pub(crate) fn run(config: &Settings, options: &Simulation) -> Result<u8> {
     let (dir, _) = record(config, options)?;
-    let program = config.own.as_ref().map(|own| &own.command);
+    let program = config.program();
     let code = conclude(dir.path(), config.check_limit, program, None, None)?;
     report_is_in(&dir.finish().unwrap_or_else(|_| dir.path().to_owned()));
     nemesis::say!("{}", closing_line(code, dir.path()));

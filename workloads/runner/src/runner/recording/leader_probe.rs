@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nemesis::{FaultSpec, NodeId};
 use ordeal_cluster::{LeaderProber, idle};
-use ordeal_judge::{LeaderClaim, Note, Role, Standing, Terms};
+use ordeal_judge::{LeaderClaim, LeaderTerms, Note, Role, Standing};
 use ordeal_model::recorder::Recorder;
 use parking_lot::Mutex;
 use tokio::task::{JoinHandle, JoinSet};
@@ -29,7 +29,7 @@ struct Poller {
     recorder: Arc<Recorder>,
     observer: Arc<Observer>,
     faults: Watch,
-    terms: Mutex<Terms>,
+    terms: Mutex<LeaderTerms>,
 }
 
 /// Spawns a task that polls until it is aborted.
@@ -43,7 +43,7 @@ pub(crate) fn watch(prober: LeaderProber, config: &Settings, recording: &Recordi
         recorder: recording.recorder.clone(),
         observer: recording.observer.clone(),
         faults: recording.faults.clone(),
-        terms: Mutex::new(Terms::new(is_forbidden)),
+        terms: Mutex::new(LeaderTerms::new(is_forbidden)),
     });
     // Each node has its own task, so that a silent node does not delay the others.
     let nodes = poller.prober.nodes().enumerate();
@@ -96,7 +96,7 @@ impl Poller {
         }
     }
 
-    /// Asks a new leader again. A status page may read its role and its term at different moments. Terms only grow, so
+    /// Asks a new leader again. A status page may read its role and its term at different moments. LeaderTerms only grow, so
     /// if two responses in a row agree, one of the roles was read during that term.
     async fn confirm(&self, place: usize, node: &NodeId, term: u64) {
         let expected = Claim {

@@ -1,7 +1,7 @@
 //! The line that a hunt prints for each run.
 
+use ordeal_judge::search::Contribution;
 use ordeal_model::DoubtKind;
-use ordeal_model::search::Contribution;
 use ordeal_runner::text::Text;
 
 use crate::campaign::Verdict;

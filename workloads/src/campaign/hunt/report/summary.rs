@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ordeal_judge::count;
+use ordeal_judge::search::{Contribution, End};
 use ordeal_model::Grade;
 use ordeal_model::functions::FunctionCoverage;
-use ordeal_model::search::{Contribution, End};
 use serde::Serialize;
 
 use super::reach::{self, Row};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use ordeal_model::search::{Conclusion, Contribution, End};
-use ordeal_model::{DoubtKind, Grade, Situation, search};
+use ordeal_judge::search;
+use ordeal_judge::search::{Conclusion, Contribution, End};
+use ordeal_model::{DoubtKind, Grade, Situation};
 use serde::Serialize;
 
 use crate::campaign::Verdict;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nemesis::plan::{FaultPlan, FaultStep};
 use nemesis::{FaultKind, FaultSpec};
-use ordeal_model::Control;
+use ordeal_judge::Control;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use nemesis::Span;
 use nemesis::plan::{FaultPlan, FaultStep};
+use ordeal_judge::search::Contribution;
 use ordeal_model::DoubtKind;
 use ordeal_model::scenario::PREFIX;
-use ordeal_model::search::Contribution;
 use ordeal_runner::STREAM;
 use serde::{Deserialize, Serialize};
 

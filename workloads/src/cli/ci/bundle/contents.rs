@@ -12,10 +12,11 @@ use super::usage::{LARGE, Usage, environment_of, requirements};
 use crate::cli::ci::exploration;
 use crate::cli::ci::{Found, Severity, indented};
 use nemesis::os::shell::quoted;
+use ordeal_judge::Finding;
 use ordeal_model::origin::{Attributes, Origin, packed_name};
 use ordeal_model::{
-    Finding, STAND_IN, Secrets, SystemFiles, files_in, folders, is_separator, missing_paths, normalized,
-    origin, program_copy, redacted, starts_key, suspects, traffic,
+    STAND_IN, Secrets, SystemFiles, files_in, folders, is_separator, missing_paths, normalized, origin,
+    program_copy, redacted, starts_key, suspects, traffic,
 };
 use ordeal_report::markdown;
 

@@ -18,8 +18,9 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use ordeal_judge::Control;
 use ordeal_model::origin::packed_name;
-use ordeal_model::{Control, STAND_IN, Secrets, Text, suspects};
+use ordeal_model::{STAND_IN, Secrets, Text, suspects};
 use ordeal_runner::latest;
 
 use super::{Found, Severity, runs};
@@ -485,7 +486,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a folder");
         run(&root.path().join("store/t/1/control"), "2", "false");
         let control = Control::Failed {
-            finding: Box::new(ordeal_model::Finding::new(ordeal_model::Signature::new("crash"))),
+            finding: serde_json::from_str(r#"{"signature": "crash"}"#).expect("a finding"),
             folder: "control/t/2".into(),
         };
         let control = serde_json::to_string(&control).expect("JSON");

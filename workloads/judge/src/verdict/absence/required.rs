@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ordeal_model::Situation;
 use serde::{Deserialize, Serialize};
 
 use super::{Observation, Recurrence};
-use crate::verdict::situation::Situation;
 
 /// What the failing runs had in common, apart from what the defect itself may have caused. `None` before the first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -1,10 +1,11 @@
 //! The decision, against scripted systems whose true rates are known.
 
+use ordeal_model::Signature;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::finding::{Finding, Signature};
+use crate::finding::Finding;
 
 const SEEDS: u64 = 2000;
 const PATIENT: Terms<'static> = Terms {

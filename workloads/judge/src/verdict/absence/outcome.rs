@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ordeal_model::{KnownBug, Signature, Situation};
 use serde::{Deserialize, Serialize};
 
-use crate::finding::{Finding, KnownBug, Signature};
-use crate::verdict::situation::Situation;
+use crate::finding::Finding;
 
 /// One run, or one exploration of `crash`.
 #[derive(Debug, Clone)]

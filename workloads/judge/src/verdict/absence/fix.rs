@@ -5,12 +5,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::Result;
+use ordeal_model::{Grade, Signature, Situation};
 use serde::{Deserialize, Serialize};
 
 use super::{Observation, Rate, Recurrence, Required};
-use crate::finding::Signature;
-use crate::verdict::Grade;
-use crate::verdict::situation::Situation;
 
 /// A rate is measured until this many runs have failed.
 const FAILURES: usize = 3;

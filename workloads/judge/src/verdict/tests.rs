@@ -1,6 +1,7 @@
+use ordeal_model::Signature;
+
 use super::search::{Conclusion, Contribution, End, HuntRuns};
 use super::*;
-use crate::finding::Signature;
 
 /// Every kind of doubt, from the schema of `results.json`.
 fn kinds() -> Vec<DoubtKind> {

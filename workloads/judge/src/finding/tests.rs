@@ -1,3 +1,5 @@
+use ordeal_model::validate;
+
 use super::*;
 
 fn signature(text: &str) -> Signature {
@@ -229,5 +231,25 @@ fn each_anomaly_of_the_checker_can_be_a_known_bug() {
         let name = word_boundary.replace_all(variant, "${1}-${2}").to_lowercase();
         let typed = format!("{}=reported", Signature::new(&name));
         assert_eq!(typed.parse::<KnownBug>().err(), None);
+    }
+}
+
+#[test]
+fn stall_fits_released_signatures_but_not_another_function_or_error() {
+    for (known, expected) in [
+        ("no-recovery", [true, true]),
+        ("no-recovery at cas", [true, true]),
+        ("no-recovery at cas.set", [true, true]),
+        ("no-recovery at some-keys", [false, true]),
+        ("no-recovery at get.some-keys", [false, true]),
+        ("no-recovery at cas/some-keys: N locked", [true, true]),
+        ("no-recovery at cas/some-keys: N loading", [false, false]),
+        ("no-recovery at set/some-keys: N locked", [false, false]),
+    ] {
+        let fits = |is_of_keys| {
+            Finding::new(Signature::of_stall("cas", is_of_keys, "409 locked"))
+                .fits(&known.parse().expect("a signature"))
+        };
+        assert_eq!([false, true].map(fits), expected, "{known}");
     }
 }

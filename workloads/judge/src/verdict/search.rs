@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Assessment, DoubtKind, Grade};
+use ordeal_model::{DoubtKind, Grade};
+
+use super::Assessment;
 
 /// A search passes only if at least one in every `PASSES_OF` runs has passed.
 const PASSES_OF: usize = 3;

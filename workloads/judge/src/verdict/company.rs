@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Assessment, DoubtKind, Grade};
-use crate::finding::{Finding, IncidentKind};
+use ordeal_model::{DoubtKind, Grade, IncidentKind};
+
+use super::Assessment;
+use crate::finding::Finding;
 
 /// Describes how a finished run shared the machine with other runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -132,7 +134,7 @@ impl Company {
 mod tests {
     use super::Review::{Accept, Confirm, Repeat};
     use super::*;
-    use crate::finding::Signature;
+    use ordeal_model::Signature;
 
     /// The reviews of a run under four conditions: alone and starved, beside other runs, beside other runs and starved,
     /// and possibly sharing a file or server with other runs.

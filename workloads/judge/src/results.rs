@@ -8,13 +8,11 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use ordeal_model::{Doubt, DoubtKind, Situations, Validity, known_situations};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
-use crate::finding;
-pub use crate::verdict::Validity;
-use crate::verdict::situation::{self, Situations};
-use crate::verdict::{Assessment, Doubt, DoubtKind};
+use crate::{Assessment, finding};
 
 /// The file's name in the folder of a run.
 pub const FILE: &str = "results.json";
@@ -53,7 +51,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub analysis: A,
     pub conduct: C,
     /// `None` in older results. `Coverage::of` derives them from the history.
-    #[serde(deserialize_with = "situation::known")]
+    #[serde(deserialize_with = "known_situations")]
     pub situations: Option<Situations>,
     pub coverage: V,
     pub figures: Figures,
