@@ -4,13 +4,20 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use anyhow::Result;
+use clap::{Args, FromArgMatches, ValueEnum};
 use nemesis::disk::Rules;
 use ordeal_model::{Bug, DurationRange, KnownBug};
-use ordeal_runner::duration;
+use ordeal_runner::text::Text;
+use ordeal_runner::{duration, text};
+use serde::{Deserialize, Serialize};
 
 /// The flags that do not apply to a command.
-const OF_SYSTEMS: [&str; 8] = [
+const OF_SYSTEMS: [&str; 12] = [
+    "except",
+    "recovery",
+    "consistency",
+    "param",
     "system",
     "scenario",
     "workload",
@@ -21,102 +28,113 @@ const OF_SYSTEMS: [&str; 8] = [
     "replay",
 ];
 
-/// Flags of `crash`.
-#[derive(Debug, Clone, Args)]
+/// Flags of `crash`, and what a hunt adds to them.
+#[derive(Debug, Clone, Args, Serialize, Deserialize)]
 pub struct CrashArgs {
     /// Built-in system or system file, with an optional :VARIANT. Default: kvnode, or that of the replayed finding
     #[arg(long, value_name = "NAME|FILE")]
-    pub(super) system: Option<String>,
+    pub system: Option<String>,
     /// Any workload of `run`. Default: that of `run` for a cluster; for a single store, sets, appends and transactions
     #[arg(long, value_name = "NAME")]
-    pub(super) workload: Option<String>,
+    pub workload: Option<String>,
     /// Record a cluster under this scenario instead of the usual situations. With `none`, record the load of a single store
     #[arg(long, conflicts_with_all = ["replay"], value_name = "NAME")]
-    pub(super) scenario: Option<String>,
+    pub scenario: Option<String>,
     /// Test this shell command instead of a system. It runs in a simulated folder, and once more after a finding
     #[arg(long, value_name = "CMD", value_parser = command, requires = "check", conflicts_with_all = OF_SYSTEMS)]
-    pub(super) run: Option<String>,
+    pub run: Option<String>,
     /// Shell command that must exit with 0 in each state of that folder. Its input is what --run had printed by then
     #[arg(long, value_name = "CMD", value_parser = command, requires = "run", conflicts_with_all = OF_SYSTEMS)]
-    pub(super) check: Option<String>,
+    pub check: Option<String>,
     /// Shell command that prepares the folder for --run. What it writes is durable
     #[arg(long, value_name = "CMD", requires = "run", conflicts_with_all = OF_SYSTEMS)]
-    pub(super) setup: Option<String>,
+    pub setup: Option<String>,
     /// Test disk errors instead of power failures: repeat the load, each time with a full disk, an I/O error or a short
     /// write at one call
     #[arg(long, conflicts_with = "replay")]
-    pub(super) errors: bool,
+    pub errors: bool,
     /// Number of writes in the load. Default: it grows until the store has rotated, resized or compacted its files
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), value_name = "N")]
-    pub(super) writes: Option<u32>,
+    pub writes: Option<u32>,
     /// Time for checking states. It includes the recording of a cluster, and the growth of a load. Default: 1m, or up
     /// to 10m for the trials that a pass of a cluster requires
     #[arg(long, value_parser = duration, value_name = "TIME")]
-    pub(super) budget: Option<Duration>,
+    pub budget: Option<Duration>,
     /// Number of nodes, which all fail at the same instant. Default: the smallest cluster that the system allows
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
-    pub(super) nodes: Option<u8>,
+    pub nodes: Option<u8>,
     /// Seed for the values and for the order of the states
     #[arg(long, default_value_t = 1, value_name = "N")]
-    pub(super) seed: u64,
+    pub seed: u64,
     /// Rules of the disk. Default: `disk` of the system file, or journaled
     #[arg(long, value_enum, value_name = "RULES")]
-    pub(super) disk: Option<Rules>,
+    pub disk: Option<Rules>,
     /// Leave out the states before the first acknowledged write
     #[arg(long)]
-    pub(super) skip_creation: bool,
+    pub skip_creation: bool,
     /// States to check at once. Default: one for each processor, two for a server, or three for a cluster
     #[arg(long, value_name = "N")]
-    pub(super) jobs: Option<NonZeroUsize>,
+    pub jobs: Option<NonZeroUsize>,
     /// Run kvnode with this planted bug (see `list`)
-    #[arg(long, value_parser = Bug::typed, value_name = "NAME")]
-    pub(super) bug: Option<&'static Bug>,
+    #[arg(long, value_parser = |name: &str| Bug::typed(name).map(|bug| bug.name.to_owned()), value_name = "NAME")]
+    pub bug: Option<String>,
     /// Accept the findings with this signature, and exit with 1 only for others. Separate several with `;`
     #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON")]
-    pub(super) known_bug: Vec<KnownBug>,
+    pub known_bug: Vec<KnownBug>,
     /// Check the state in this finding's folder again. Runs the programs that the folder names, and asks first on a
     /// terminal if it came from elsewhere
     #[arg(long, value_name = "DIR", conflicts_with_all = ["workload", "writes", "known_bug", "budget", "nodes", "seed", "disk", "skip_creation", "jobs"])]
-    pub(super) replay: Option<PathBuf>,
+    pub replay: Option<PathBuf>,
     /// Run the programs of a bundle or a copied folder. Use this only for folders that you trust
     #[arg(long, requires = "replay")]
-    pub(super) run_program: bool,
-    /// For `hunt`: a limit that also covers the recording and the stacks
-    #[arg(long, hide = true, value_parser = duration, value_name = "TIME")]
-    pub(super) within: Option<Duration>,
-    /// For `hunt`: stop once there is a finding and the required states are checked. No effect with known bugs
-    #[arg(long, hide = true)]
-    pub(super) stop_on_first: bool,
-    /// For `hunt`: begin with the kinds of crash point that the exploration in this folder has left
-    #[arg(long, hide = true, value_name = "DIR")]
-    pub(super) after: Option<PathBuf>,
-    /// For `hunt`: leave out these faults, as `except` in `[scope]` does
-    #[arg(long, hide = true, value_delimiter = ',', value_name = "FAULT,...")]
-    pub(super) except: Vec<String>,
-    /// For `hunt`: its `--recovery`
-    #[arg(long, hide = true, value_name = "MIN..MAX")]
-    pub(super) recovery: Option<DurationRange>,
-    /// For `hunt`: its `--consistency`
-    #[arg(long, hide = true, value_name = "MODEL")]
-    pub(super) consistency: Option<String>,
-    /// For `replay`: stop after the required states and this many in all. Record no stacks
-    #[arg(long, hide = true, value_name = "N")]
-    pub(super) enough: Option<u64>,
+    pub run_program: bool,
+    /// Stop once there is a finding and the states that a pass requires are checked. No effect with known bugs
+    #[arg(long)]
+    pub stop_on_first: bool,
+    /// Stop once the states that a pass requires, and this many in all, are checked. Findings get no call stacks
+    #[arg(long, value_name = "N")]
+    pub enough: Option<u64>,
+    /// Comma-separated faults to leave out, as `except` in `[scope]` does
+    #[arg(long, value_delimiter = ',', value_name = "FAULT,...")]
+    pub except: Vec<String>,
+    /// Time that the store may take to recover, as for `run`
+    #[arg(long, value_name = "TIME[..TIME]")]
+    #[serde(with = "text")]
+    pub recovery: Option<DurationRange>,
+    /// Consistency model to check, as for `run`
+    #[arg(long, value_name = "NAME")]
+    pub consistency: Option<String>,
+    /// Give a param one of its values in `[vary]`, as for `run`. Repeatable
+    #[arg(long, value_delimiter = ';', value_parser = <(String, String)>::from_text, value_name = "NAME=VALUE")]
+    pub param: Vec<(String, String)>,
+    /// A limit that also covers the recording and the stacks.
+    #[arg(skip)]
+    pub within: Option<Duration>,
+    /// The folder of an earlier exploration. This one begins with the kinds of crash point that it has left.
+    #[arg(skip)]
+    pub after: Option<PathBuf>,
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
-    pub(super) store: PathBuf,
+    #[serde(skip)]
+    pub store: PathBuf,
 }
 
 impl CrashArgs {
+    /// Reads a command line that begins with `crash`.
+    pub fn parse(words: &[String]) -> Result<Self> {
+        let matches = Self::augment_args(clap::Command::new("crash")).try_get_matches_from(words)?;
+        Ok(Self::from_arg_matches(&matches)?)
+    }
+
     pub(super) fn budget(&self) -> Duration {
         self.budget.unwrap_or(Duration::from_secs(60))
     }
 
-    /// The command line that repeats this exploration, with `system` as the value of `--system`.
-    pub(super) fn words(&self, system: &str) -> Vec<String> {
+    /// The command line that repeats this exploration.
+    pub fn words(&self) -> Vec<String> {
         let disk = self.disk.and_then(|rules| rules.to_possible_value());
         let flags = [
-            ("--system", self.run.is_none().then(|| system.to_owned())),
+            ("--system", self.system.clone().filter(|_| self.run.is_none())),
             ("--scenario", self.scenario.clone()),
             ("--setup", self.setup.clone()),
             ("--run", self.run.clone()),
@@ -127,7 +145,8 @@ impl CrashArgs {
             ("--disk", disk.map(|value| value.get_name().to_owned())),
             ("--recovery", self.recovery.map(|range| range.to_string())),
             ("--consistency", self.consistency.clone()),
-            ("--bug", self.bug.map(|bug| bug.name.to_owned())),
+            ("--param", Some(self.param.to_text()).filter(|it| !it.is_empty())),
+            ("--bug", self.bug.clone()),
             (
                 "--except",
                 (!self.except.is_empty()).then(|| self.except.join(",")),

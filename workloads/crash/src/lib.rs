@@ -51,7 +51,6 @@ use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, FromArgMatches};
 use nemesis::backend::lab::LabHandle;
 use ordeal_judge::Finding;
 use ordeal_judge::crash_state::{Symptom, Violation};
@@ -115,6 +114,7 @@ impl Crash {
             (args.run.clone().zip(args.check.clone())).map(|(run, check)| Commands { setup, run, check });
         if let Some((Saved { source, .. }, folder)) = &saved {
             args.consistency.clone_from(&source.consistency);
+            args.param.splice(..0, source.param.iter().cloned());
             commands = source.commands.clone().map(|commands| Commands {
                 check: with_packed_scripts(folder, &commands.check),
                 ..commands
@@ -159,12 +159,6 @@ impl Crash {
             profile,
             saved,
         })
-    }
-
-    /// Reads a command line that begins with `crash`.
-    pub fn parse(words: &[String]) -> Result<Self> {
-        let matches = CrashArgs::augment_args(clap::Command::new("crash")).try_get_matches_from(words)?;
-        Self::new(CrashArgs::from_arg_matches(&matches)?)
     }
 
     /// Whether it records a cluster in its situations.
@@ -336,10 +330,14 @@ impl Crash {
                 run.save(&folder.join(findings::TRIAL))?;
             }
         }
+        let repeated = CrashArgs {
+            system: Some(self.source.system.clone()),
+            ..self.args.clone()
+        };
         let context = results::Context {
             plan,
             dir: dir.path(),
-            arguments: self.args.words(&self.source.system),
+            arguments: repeated.words(),
             calls,
             subject: &*self.subject,
             distinct,

@@ -44,6 +44,9 @@ pub(super) struct Source {
     /// The value of `--consistency`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) consistency: Option<String>,
+    /// The values of `--param`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) param: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) commands: Option<Commands>,
 }
@@ -66,6 +69,7 @@ impl From<Commands> for Source {
             nodes: 1,
             workload: None,
             consistency: None,
+            param: Vec::new(),
             commands: Some(commands),
         }
     }

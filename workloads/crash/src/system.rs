@@ -12,7 +12,9 @@ use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::{Binary, Boot, Exerciser, LabSpec, Restartable, StartPlan};
 use ordeal_judge::crash_state::{Past, Read, Recovery, Rule, Seen, Violation};
-use ordeal_model::{AnyWorkload, DriverKind, Durability, EXERCISE, OwnWorkload, RunDir, System, SystemFiles};
+use ordeal_model::{
+    AnyWorkload, DriverKind, Durability, EXERCISE, OwnWorkload, PADDING, RunDir, System, SystemFiles,
+};
 use ordeal_runner::{Settings, default_recovery_limit, exclusions, is_in_scope, promises_recovery};
 use parking_lot::Mutex;
 
@@ -105,6 +107,7 @@ pub(super) fn find(args: &CrashArgs, typed: &str) -> Result<System> {
     system.defaults.recovery = args.recovery.or(system.defaults.recovery);
     system.defaults.consistency = args.consistency.clone().or(system.defaults.consistency);
     system.scope.except.extend_from_slice(&args.except);
+    system.choose(&args.param)?;
     let outage = FaultKind::Kill { target: Target::All }.into();
     if let Some(rule) = exclusions(&system.scope.except, &system, MAX_NODES, &[])?.rule(&outage) {
         bail!(
@@ -132,13 +135,17 @@ impl SystemSubject {
     /// settings of the recording, if the nodes are recorded in their situations.
     pub(super) fn new(
         args: &CrashArgs,
-        (typed, system): (&str, System),
+        (typed, mut system): (&str, System),
         replayed: Option<&Source>,
         cluster: Option<&Settings>,
     ) -> Result<Self> {
         let writes = args.writes.map(|writes| writes as usize);
         if let (None, Some(why)) = (cluster, unsupported(&system)) {
             bail!(why);
+        }
+        // The load of a single store has large values of its own.
+        if cluster.is_none() {
+            system.params.remove(PADDING);
         }
         let variant = typed
             .rsplit_once(':')
@@ -171,7 +178,7 @@ impl SystemSubject {
         let saved_bug = replayed
             .filter(|_| args.system.is_none())
             .and_then(|saved| saved.bug.clone());
-        let bug = args.bug.map(|bug| bug.name.to_owned()).or(saved_bug);
+        let bug = args.bug.clone().or(saved_bug);
         ensure!(
             bug.is_none() || system.node.cargo.is_some(),
             "--bug works only with kvnode, not with {}",
@@ -229,6 +236,7 @@ impl SystemSubject {
                 nodes,
                 workload: own,
                 consistency: args.consistency.clone(),
+                param: args.param.clone(),
                 commands: None,
             },
             actions: Vec::from_iter(

@@ -17,15 +17,15 @@ pub use config::hold::Hold;
 pub use config::schedule::{STREAM, Schedule, changes_version, removes_leader};
 pub use config::{
     ClusterKind, ClusterName, DEFAULT_FAULTS, Flag, JobOptions, LONGEST_LOAD, LeftOut, Placement, Privilege,
-    RECOVERY_LIMIT, RunSpec, Settings, command_on, default_recovery_limit, duration, exclusions, fuse_error,
-    is_fault, is_fault_of, is_in_scope, is_workload, killed, latest, prefers_write_once, promises_recovery,
-    require_lab, simulates_disk, unsupported_by, workload,
+    RECOVERY_LIMIT, RunSpec, RunTerms, Settings, TASK, Task, command_on, default_recovery_limit, duration,
+    exclusions, fuse_error, is_fault, is_fault_of, is_in_scope, is_workload, killed, latest,
+    prefers_write_once, promises_recovery, require_lab, simulates_disk, unsupported_by, workload,
 };
 pub use runner::analyze::silent::{Judged, judge_silently};
 pub use runner::player::{Player, exerciser, with_player};
 pub use runner::process::signals::TerminationSignals;
 pub use runner::trial::Trial;
-pub use runner::{DEADLINE, UNTRIED_FILE, Untried, analyze, guest_inputs, mark_as_tried, run_to_stop};
+pub use runner::{UNTRIED_FILE, Untried, analyze, guest_inputs, mark_as_tried, run_to_stop};
 
 pub mod control {
     pub use crate::runner::analyze::control::{HELPER, run, save, save_contrast};

@@ -14,7 +14,7 @@ use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid, getppid};
 use ordeal_model::{Grade, Links, SLOT, in_memory};
-use ordeal_runner::{DEADLINE, RunSpec, TerminationSignals};
+use ordeal_runner::{TASK, TerminationSignals};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader, Split};
 use tokio::process::Command;
 use tokio::runtime::Runtime;
@@ -184,18 +184,16 @@ impl Attempts {
         links.remove()?;
         let mut command = Command::new(&self.program);
         command.args(&job.arguments).stdin(Stdio::null());
-        if let Some(spec) = &job.spec {
-            let mut file = in_memory(spec.to_line().as_bytes())?;
+        if let Some(task) = &job.task {
+            let mut file = in_memory(task.to_line().as_bytes())?;
             file.rewind()?;
-            command.arg(RunSpec::SUBCOMMAND).stdin(file);
+            command.arg(TASK).stdin(file);
         }
         command
             .arg("--store")
             .arg(&links.store)
             .env_remove(SLOT)
             .envs(links.slot.map(|slot| (SLOT, slot.to_string())))
-            .env_remove(DEADLINE)
-            .envs(job.stop.and_then(Stop::variable).map(|it| (DEADLINE, it)))
             // The nodes are already built, so the child must not build them again.
             .env_remove("CARGO")
             .envs(&self.env)
@@ -349,10 +347,6 @@ impl Child {
                     if matches!(job.stop, Some(Stop::Load(_))) && has_started() {
                         continue;
                     }
-                    if let Some(at) = job.stop.and_then(Stop::kill_at) {
-                        start = None;
-                        deadline.as_mut().reset(at.into());
-                    }
                     (passed_on, false)
                 }
                 () = &mut deadline => (passed_on, true),
@@ -435,8 +429,10 @@ impl<Pipe: AsyncRead + Unpin> OutputLines<Pipe> {
 pub(super) mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use ordeal_runner::RunSpec;
+
     use super::*;
-    use crate::campaign::Executor;
+    use crate::campaign::{Executor, Task};
 
     #[tokio::test]
     async fn output_continues_after_invalid_utf_8() {
@@ -459,7 +455,7 @@ pub(super) mod tests {
 
     fn bounded(timeout: Duration) -> Job {
         Job {
-            spec: Some(RunSpec::default()),
+            task: Some(Task::run(RunSpec::default())),
             timeout,
             ..Job::default()
         }
@@ -492,7 +488,10 @@ pub(super) mod tests {
                 heard.push(line.to_owned());
             })
             .expect("it ran");
-        assert_eq!(heard, ["run-spec begins", RunSpec::default().to_line().trim()]);
+        assert_eq!(
+            heard,
+            ["task begins", Task::run(RunSpec::default()).to_line().trim()]
+        );
         assert_eq!((ran.code, ran.verdict()), (Some(1), Verdict::Illegal));
         assert_eq!(
             ran.folder,
@@ -552,19 +551,17 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn run_that_ignores_its_deadline_is_killed() {
+    fn deadline_leaves_a_run_alone_once_its_cluster_has_started() {
         let folder = tempfile::tempdir().expect("a folder");
-        let attempts = program(folder.path(), "trap '' INT; sleep 1000");
-        let stop = Some(Stop::Deadline(Instant::now() + Duration::from_secs(1)));
-        let ran = run_job(
-            &attempts,
-            folder.path(),
-            Job {
-                stop,
-                ..Job::default()
-            },
+        let script = "mkdir $store/current; touch $store/current/history.jsonl; sleep 6; exit 7";
+        let job = Job {
+            stop: Some(Stop::Load(Instant::now() + Duration::from_secs(5))),
+            ..Job::default()
+        };
+        assert_eq!(
+            run_job(&program(folder.path(), script), folder.path(), job).code,
+            Some(7)
         );
-        assert!(ran.code.is_none() && ran.took < BOUND, "{ran:?}");
     }
 
     #[test]

@@ -4,18 +4,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use ordeal_runner::RunSpec;
+use ordeal_crash::CrashArgs;
 
 use super::stop::Stop;
+
+pub(crate) type Task = ordeal_runner::Task<CrashArgs>;
 
 /// A run to start.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Job {
     /// Its name beside the progress spinner.
     pub(crate) label: String,
-    /// The run, which the child reads from its standard input.
-    pub(crate) spec: Option<RunSpec>,
-    /// For a job without a spec, such as `crash`: the arguments of `workloads`, without `--store`.
+    /// The child reads it from its standard input.
+    pub(crate) task: Option<Task>,
+    /// For a job without a task, such as the whole hunt of a pod: the arguments of `workloads`, without `--store`.
     pub(crate) arguments: Vec<String>,
     /// How much of the budget must be left for it to start.
     pub(crate) estimate: Duration,

@@ -32,7 +32,7 @@ mod tally;
 pub(crate) use child::{Attempts, Ran, bound};
 pub(crate) use execute::Ending;
 pub(crate) use execute::{Executor, Finished, Limit, STOPPED, Strategy, fits, timeout_of};
-pub(crate) use job::{Job, Jobs};
+pub(crate) use job::{Job, Jobs, Task};
 pub(crate) use journal::Journal;
 pub(crate) use keep::forget;
 pub use results::Results;

@@ -216,9 +216,9 @@ Examples:
     /// The process that starts the controls of a run
     #[command(hide = true, name = ordeal_runner::control::HELPER)]
     Control,
-    /// A run that another command has started, with its spec on the standard input
-    #[command(hide = true, name = RunSpec::SUBCOMMAND)]
-    RunSpec(StoreArgs),
+    /// A run or an exploration that another command has started, and describes on the standard input
+    #[command(hide = true, name = ordeal_runner::TASK)]
+    Task(StoreArgs),
     /// The process that passes requests to the program of an embedded store
     #[command(hide = true, name = embedded::HOST)]
     EmbeddedHost(HostArgs),

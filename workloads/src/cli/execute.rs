@@ -1,11 +1,12 @@
 //! Runs a command, and turns its outcome into an exit code.
 
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use nemesis::backend::kubernetes::PodsError;
 use ordeal_cluster::embedded_host;
-use ordeal_crash::Crash;
+use ordeal_crash::{Crash, CrashArgs};
 use ordeal_model::System;
 use ordeal_model::owned::InTheWay;
 use ordeal_runner::{RunSpec, Settings};
@@ -20,7 +21,7 @@ use crate::campaign::kubernetes::serve_job_pod;
 use crate::campaign::matrix::Matrix;
 use crate::campaign::reduce::Failing;
 use crate::campaign::replay::Replay;
-use crate::campaign::{control, soak};
+use crate::campaign::{Task, control, soak};
 
 /// The log filter if `RUST_LOG` is not set. FUSE logs an error when a killed node leaves a request behind.
 const QUIET: &str = "warn,fuser=off";
@@ -101,11 +102,8 @@ fn execute(command: Command) -> Result<u8, CommandError> {
     match command {
         Command::Init(args) => init::write(&args).map(success).map_err(Input),
         Command::Doctor(Parsed(flags)) => examine(&flags),
-        Command::Run(spec) => run(configure(&spec)?),
-        Command::RunSpec(args) => run(configure(&RunSpec {
-            store: args.store,
-            ..RunSpec::receive().map_err(Input)?
-        })?),
+        Command::Run(spec) => run(&configure(&spec)?),
+        Command::Task(args) => perform(Task::receive().map_err(Input)?, args.store),
         Command::Hunt(Parsed(flags)) => flags
             .configure()
             .map_err(Input)?
@@ -118,7 +116,7 @@ fn execute(command: Command) -> Result<u8, CommandError> {
             let matrix = Matrix::new(&args).map_err(Input)?;
             matrix.run(&args, jobs).map_err(CommandError::of_run)
         }
-        Command::Crash(args) => Crash::new(args).map_err(Input)?.run().map_err(Harness),
+        Command::Crash(args) => explore(args),
         Command::Reduce {
             args,
             run_program,
@@ -178,15 +176,34 @@ fn configure(spec: &RunSpec) -> Result<Settings, CommandError> {
     Settings::new(spec).map_err(CommandError::Input)
 }
 
-fn run(mut config: Settings) -> Result<u8, CommandError> {
-    // The stored spec, and the command that repeats the run, do not skip the control.
-    let skips_control = std::mem::take(&mut config.no_control);
-    ordeal_runner::control::run(&config, skips_control).map_err(CommandError::of_run)
+fn run(config: &Settings) -> Result<u8, CommandError> {
+    ordeal_runner::control::run(config).map_err(CommandError::of_run)
+}
+
+fn explore(args: CrashArgs) -> Result<u8, CommandError> {
+    let crash = Crash::new(args).map_err(CommandError::Input)?;
+    crash.run().map_err(CommandError::Harness)
+}
+
+/// Performs the task of a child process. Its secrets are redacted like those of a command line.
+fn perform(task: Task, store: PathBuf) -> Result<u8, CommandError> {
+    match task {
+        Task::Run(spec, terms) => {
+            ordeal_model::adopt_arguments(spec.arguments());
+            let mut config = configure(&RunSpec { store, ..*spec })?;
+            config.terms = terms;
+            run(&config)
+        }
+        Task::Explore(args) => {
+            ordeal_model::adopt_arguments(args.words());
+            explore(CrashArgs { store, ..*args })
+        }
+    }
 }
 
 /// Performs the run of a pod. Returns only if the launcher's order cannot be read.
 pub(super) fn in_pod() -> anyhow::Result<()> {
-    in_pod::serve(|config| run(config).map(drop).map_err(CommandError::into_error))
+    in_pod::serve(|config| run(&config).map(drop).map_err(CommandError::into_error))
 }
 
 fn examine(DoctorFlags { args, placement }: &DoctorFlags) -> Result<u8, CommandError> {

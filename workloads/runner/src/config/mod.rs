@@ -13,6 +13,7 @@ pub(crate) mod schedule;
 mod scope;
 mod spec;
 pub(crate) mod storm;
+mod task;
 #[cfg(test)]
 mod tests;
 pub(crate) mod triggers;
@@ -40,6 +41,7 @@ pub use spec::placement::Placement;
 pub(crate) use spec::text;
 pub use spec::values::{duration, latest, workload};
 pub use spec::{Flag, LONGEST_LOAD, RunSpec};
+pub use task::{RunTerms, TASK, Task};
 
 /// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
 pub const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
@@ -69,6 +71,7 @@ pub struct Settings {
     pub cluster: ClusterKind,
     /// Set if the run takes place in a guest.
     pub simulation: Option<Simulation>,
+    pub terms: RunTerms,
 }
 
 impl Deref for Settings {

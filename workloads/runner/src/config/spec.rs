@@ -219,9 +219,6 @@ pub struct RunSpec {
     #[arg(long, value_name = "FILE", help_heading = LOAD)]
     #[serde(with = "text")]
     pub script: Option<PathBuf>,
-    /// Start no control run. Experiments use it, since they look for one finding only
-    #[arg(long, hide = true)]
-    pub no_control: bool,
     /// Audit the store at the end as if there had been a fault; for the control of a stall
     #[arg(id = "stall_control", long = "stall-control", hide = true)]
     #[serde(rename = "stall_control")]

@@ -47,7 +47,7 @@ fn every_flag_survives_the_file_and_the_command() {
          --weights get:9,set:1 --keys 2 --key-distribution zipf:1.1 --ops-per-key 5 --timeout 1500ms --cluster loopback \
          --net switch --bug no-fsync --keep-going --check-limit 2m --consistency sequential --fault-duration 1s..9s \
          --recovery 2s --extend-to 1m --check-gap 1s --quiet-period 2s --functions a::b --known-bug lost-write=a \
-         --known-bug stale-read=b --script s.json --no-control --stall-control --spare *.log --discard-data --capture none \
+         --known-bug stale-read=b --script s.json --stall-control --spare *.log --discard-data --capture none \
          --trace-writes --short-wait --bursts 4 --param a=1 --param b=c=d --simulate --timing-seed 3 --guest-latency 0s \
          --guest-memory 64 --guest-timeout 1s --branch 1,2,3",
         "--plan p.json --except kill,pause --phases 2s:50,1s:900:set --endpoints a:1,b:2",

@@ -68,6 +68,7 @@ impl Settings {
         let mut config = Self {
             system,
             own: None,
+            terms: super::RunTerms::default(),
             families: faults.families,
             exclusions,
             left_out: faults.left_out,

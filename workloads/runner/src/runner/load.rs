@@ -161,7 +161,7 @@ impl Run<'_> {
         let load = async {
             let load = tokio::select! {
                 load = workers.work(load, stop.subscribe()) => load,
-                never = recording.end_at_deadline() => match never {},
+                never = recording.end_at_deadline(self.config.terms) => match never {},
             };
             // The load has ended, so stop the faults too.
             stop.send_replace(true);

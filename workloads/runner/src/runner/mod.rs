@@ -21,7 +21,6 @@ pub(crate) mod trial;
 pub use analyze::analyze;
 pub use launch::simulated::{guest_inputs, run_to_stop};
 pub use policy::points::{UNTRIED_FILE, Untried, mark_as_tried};
-pub use recording::DEADLINE;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -33,8 +32,8 @@ use ordeal_model::{AnyWorkload, Clients, Load, Member, RunDir, program_copy, wri
 
 use crate::config::Settings;
 use crate::config::schedule::Schedule;
+use analyze::node_data;
 use analyze::{closing_line, conclude, report_is_in};
-use analyze::{control, node_data};
 use clients::workers::Workers;
 use driver::{Driver, events};
 use launch::{pods, simulated};
@@ -351,7 +350,7 @@ impl Run<'_> {
 
     /// A simulated experiment must keep the timing of its finding.
     fn is_live_experiment(&self) -> bool {
-        control::is_experiment() && self.config.simulation.is_none()
+        self.config.terms.is_experiment && self.config.simulation.is_none()
     }
 
     /// How long the cluster may take to be ready after a fault. An experiment waits no longer than its recovery limit.
@@ -360,7 +359,7 @@ impl Run<'_> {
             .config
             .recovery
             .and_then(|range| range.max)
-            .filter(|_| control::is_experiment());
+            .filter(|_| self.config.terms.is_experiment);
         let of_probes = probes::time_to_fail(self.cluster, self.config.least_recovery_limit());
         (self.config.system.ready_within())
             .max(of_probes.unwrap_or_default())

@@ -109,7 +109,7 @@ impl Controls<'_> {
                 spec: spec.clone(),
                 ..self.config.clone()
             }),
-            spec: Some(spec),
+            task: Some(super::Task::run(spec)),
             ..Job::default()
         };
         // A cluster may fail to start by chance, which would leave the original's finding unconfirmed.

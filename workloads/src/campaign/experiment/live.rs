@@ -451,10 +451,10 @@ pub(super) fn job(label: &str, spec: RunSpec) -> Job {
         label: label.to_owned(),
         estimate: spec.time_limit + OVERHEAD,
         timeout: bound(spec.longest_real_load(), spec.check_limit),
-        spec: Some(RunSpec {
-            no_control: true,
-            ..spec
-        }),
+        task: Some(crate::campaign::Task::Run(
+            Box::new(spec),
+            ordeal_runner::RunTerms::EXPERIMENT,
+        )),
         ..Job::default()
     }
 }

@@ -1,18 +1,14 @@
-//! The crash states of a hunt: turns of `workloads crash`, which together get a share of the budget.
+//! Plans the crash states of a hunt: turns of `workloads crash`, which together get a share of the budget.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ordeal_crash::{Coverage, Crash, FindingResult, Summary};
-use ordeal_judge::search::prevents_pass;
-use ordeal_judge::{Assessment, Demands, Review};
-use ordeal_model::{DoubtKind, Grade, folders, owned};
+use ordeal_crash::{Crash, CrashArgs};
 use ordeal_runner::{Flag, RunSpec};
-use serde::Serialize;
 
 use super::args::HuntArgs;
 use super::space::Space;
-use crate::campaign::{Finished, Job, bound};
+use super::turns::{Allotment, Turn, Turns};
+use crate::campaign::{Job, Task, bound};
 
 /// The turns get the hunt's budget divided by this. A turn counts half if other runs execute beside it.
 const SHARE: u32 = 5;
@@ -24,39 +20,17 @@ const SHORTEST: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(20)
 const STARTS: u32 = 6;
 /// Diagnoses and stacks do not count against a turn's budget, but its search ends after this multiple of it.
 const OVERRUN: u32 = 3;
-/// The turns' results directory, inside the hunt's.
-pub(super) const FOLDER: &str = "crash";
-/// The file in that directory that has a line for each turn: how many seconds into the hunt it began, its part of the
-/// share in seconds, and how many times as long it may take.
-const BEGAN: &str = "began";
 /// The range for the number of writes in a shortened load. Checking one crash state requires starting the system once,
 /// so the budget limits how many states can be checked. If it allows fewer starts than the upper limit, the load is
 /// shortened to one write per start, but to no fewer writes than the lower limit. A longer load would produce many more
 /// crash states than could be checked.
 const FEW_WRITES: (u32, u32) = (16, 64);
 
-/// The result of the worst turn, with the totals and the findings of all.
-#[derive(Debug, Clone, Serialize)]
-pub(super) struct CrashStage {
-    headline: String,
-    states_checked: u64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) by_situation: Vec<Coverage>,
-    findings: Vec<FindingResult>,
-    report: PathBuf,
-    began_s: f64,
-    /// Why the turn is inconclusive, regardless of its findings.
-    inconclusive: Option<String>,
-    #[serde(skip)]
-    pub(super) assessment: Assessment,
-}
-
 /// The turns that a hunt may run.
 #[derive(Debug)]
 pub(super) struct Planned {
     /// The workloads, which take turns.
     loads: Vec<Load>,
-    seed: u64,
     /// The hunt's budget.
     budget: Duration,
     /// How long a turn may wait for the store to recover from one state.
@@ -67,18 +41,27 @@ pub(super) struct Planned {
 /// One way to record the store.
 #[derive(Debug)]
 struct Load {
-    arguments: Vec<String>,
+    args: CrashArgs,
     /// Whether its states get trials, which need a longer turn than those of a single store's own load.
     has_trials: bool,
 }
 
 impl Load {
-    fn new(arguments: Vec<String>) -> Result<Self, String> {
-        let crash = Crash::parse(&arguments).map_err(|error| format!("{error:#}"))?;
+    fn new(args: CrashArgs) -> Result<Self, String> {
+        let crash = Crash::new(args.clone()).map_err(|error| format!("{error:#}"))?;
         Ok(Self {
-            arguments,
+            args,
             has_trials: crash.has_situations(),
         })
+    }
+
+    /// The arguments with which it continues these turns.
+    fn after(&self, turns: &Turns) -> CrashArgs {
+        CrashArgs {
+            seed: self.args.seed.wrapping_add(turns.judged.len() as u64),
+            after: turns.judged.last().map(|it| it.folder.clone()),
+            ..self.args.clone()
+        }
     }
 
     fn shortest(&self) -> Duration {
@@ -92,7 +75,6 @@ fn obstacle(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Option<&'static 
     let reasons = [
         (args.runs.is_some(), "--runs counts only runs"),
         (!typed.omits(Flag::Nemesis), "--nemesis names the faults"),
-        (!typed.param.is_empty(), "they take no --param"),
         (typed.simulate, "they do not work with --simulate"),
         (
             typed.except.iter().any(|name| name == "power-failure"),
@@ -125,49 +107,39 @@ impl Moment {
     }
 }
 
-/// A turn that ran to its end, or has a finding.
-struct Turn {
-    folder: PathBuf,
-    summary: Summary,
-    began_s: f64,
-    /// How much of the share it has used.
-    used_s: f64,
-}
-
 impl Planned {
     /// Fails with the reason why this hunt has no crash states.
     pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Result<Self, String> {
         if let Some(why) = obstacle(args, typed, space) {
             return Err(why.to_owned());
         }
-        let (config, is_cluster) = (&space.config, space.config.nodes > 1);
-        // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
-        let flags = [
-            "crash".to_owned(),
-            "--skip-creation".to_owned(),
-            format!("--nodes={}", config.nodes),
-            format!("--system={}", config.system_name),
-        ];
-        let flags = (flags.into_iter())
-            .chain((!args.keep_going).then(|| "--stop-on-first".to_owned()))
-            .chain(typed.except.iter().map(|name| format!("--except={name}")))
-            .chain(typed.recovery.map(|range| format!("--recovery={range}")))
-            .chain(
-                typed
-                    .consistency
-                    .iter()
-                    .map(|name| format!("--consistency={name}")),
-            )
-            .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
-            .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")));
-        let flags = Vec::from_iter(flags);
+        let config = &space.config;
+        let is_cluster = config.nodes > 1;
+        let common = CrashArgs {
+            system: Some(config.system_name.clone()),
+            nodes: u8::try_from(config.nodes).ok(),
+            // The hunt's other runs also inject no fault before the store has been created.
+            skip_creation: true,
+            stop_on_first: !args.keep_going,
+            except: typed.except.clone(),
+            recovery: typed.recovery,
+            consistency: typed.consistency.clone(),
+            param: typed.param.clone(),
+            bug: config.bug.clone(),
+            known_bug: config.known_bug.clone(),
+            seed: args.seed,
+            ..CrashArgs::parse(&["crash".to_owned()]).map_err(|error| error.to_string())?
+        };
         // The default of `crash` comes first, since it sends each of the basic operations.
-        let default = typed.omits(Flag::Workload).then(Vec::new);
+        let has_default = typed.omits(Flag::Workload);
         let named = (space.workloads.iter())
-            .filter(|it| default.is_none() || !is_cluster || it.workload != config.workload)
-            .map(|it| vec![format!("--workload={}", it.workload.name())]);
-        let fitting = |more: Vec<String>| {
-            let load = Load::new([flags.clone(), more].concat())?;
+            .filter(|it| !has_default || !is_cluster || it.workload != config.workload)
+            .map(|it| Some(it.workload.name().to_owned()));
+        let fitting = |workload| {
+            let load = Load::new(CrashArgs {
+                workload,
+                ..common.clone()
+            })?;
             if is_cluster && !load.has_trials {
                 Err("the nodes cannot be recorded as a cluster; try `workloads crash`".to_owned())
             } else if args.budget() / SHARE < load.shortest() {
@@ -179,13 +151,12 @@ impl Planned {
                 Ok(load)
             }
         };
-        let all = Vec::from_iter(default.clone().into_iter().chain(named).map(fitting));
+        let all = Vec::from_iter(has_default.then_some(None).into_iter().chain(named).map(fitting));
         if let Some(Err(why)) = all.first().filter(|_| all.iter().all(Result::is_err)) {
             return Err(why.clone());
         }
         Ok(Self {
             loads: all.into_iter().flatten().collect(),
-            seed: args.seed,
             budget: args.budget(),
             recovery_limit: config.least_recovery_limit(),
             is_cluster,
@@ -194,253 +165,88 @@ impl Planned {
 
     /// The load of the next turn. That of a single store is continued until its required states are checked, and has
     /// no second turn after that.
-    fn next_load(&self, turns: &[Turn]) -> Option<&Load> {
-        let mut place = 0;
-        for turn in turns {
-            let has_trials = !turn.summary.by_situation.is_empty();
-            place += usize::from(has_trials || !turn.has_doubt(DoubtKind::OutOfTime));
-        }
+    fn next_load(&self, turns: &Turns) -> Option<&Load> {
+        let moves_on = |turn: &&Turn| !turn.summary.by_situation.is_empty() || !turn.is_unfinished();
+        let place = turns.judged.iter().filter(moves_on).count();
         let load = self.loads.get(place % self.loads.len().max(1))?;
         (self.is_cluster || place < self.loads.len()).then_some(load)
     }
 
     /// How much of the share the next turn takes. The share is divided into equal turns.
-    fn portion(&self, used: Duration) -> Duration {
-        let left = (self.budget / SHARE).saturating_sub(used);
+    fn portion(&self, turns: &Turns) -> Duration {
+        let left = (self.budget / SHARE).saturating_sub(turns.used());
         left / (left.div_duration_f64(LONGEST).round() as u32).max(1)
     }
 
     /// Whether a turn should start now. The turns are spread over the budget. Those of a cluster begin a little later,
     /// because they keep the processors busy, and the classic scenarios find shallow bugs sooner.
-    pub(super) fn is_due(&self, out: &Path, elapsed: Duration) -> bool {
-        let used = used(out);
+    pub(super) fn is_due(&self, turns: &Turns, elapsed: Duration) -> bool {
         let delay = if self.is_cluster {
-            self.portion(used) / 2
+            self.portion(turns) / 2
         } else {
             Duration::ZERO
         };
-        elapsed >= used * SHARE + delay
+        elapsed >= turns.used() * SHARE + delay
+    }
+
+    /// What a turn gets that begins `now`.
+    pub(super) fn allotment(&self, turns: &Turns, now: Moment) -> Allotment {
+        Allotment {
+            began_s: now.elapsed.as_secs_f64(),
+            portion_s: self.portion(turns).as_secs_f64(),
+            stretch: now.stretch(),
+        }
     }
 
     /// Returns the job of the next turn, or `None` if the share or the budget has too little time for it.
     ///
     /// The hunt's deadline does not stop the job, because that would lose a failure that it is diagnosing. The job
     /// ends its search in time by itself.
-    pub(super) fn job(&self, out: &Path, now: Moment) -> Option<Job> {
-        let (portion, left) = (self.portion(used(out)), self.budget.saturating_sub(now.elapsed));
-        let budget = (portion * now.stretch()).min(left * 2 / 3);
-        let (starts, turns) = (budget.div_duration_f64(now.startup) as u32, turns(out));
+    pub(super) fn job(&self, turns: &Turns, now: Moment) -> Option<Job> {
+        let left = self.budget.saturating_sub(now.elapsed);
+        let budget = (self.portion(turns) * now.stretch()).min(left * 2 / 3);
+        let starts = budget.div_duration_f64(now.startup) as u32;
         let within = (left * 9 / 10).min(budget * OVERRUN);
-        let load = self.next_load(&turns)?;
-        let mut arguments = load.arguments.clone();
-        arguments.extend([
-            format!("--seed={}", self.seed.wrapping_add(turns.len() as u64)),
-            format!("--budget={}s", budget.as_secs()),
-            format!("--within={}s", within.as_secs()),
-        ]);
-        arguments.extend(turns.last().map(|it| format!("--after={}", it.folder.display())));
-        if !load.has_trials && starts < FEW_WRITES.1 {
-            arguments.push(format!("--writes={}", starts.max(FEW_WRITES.0)));
-        }
+        let load = self.next_load(turns)?;
+        let is_slow = !load.has_trials && starts < FEW_WRITES.1;
+        let args = CrashArgs {
+            budget: Some(Duration::from_secs(budget.as_secs())),
+            within: Some(within),
+            writes: is_slow.then_some(starts.max(FEW_WRITES.0)),
+            ..load.after(turns)
+        };
         let job = Job {
             // A cancelled turn loses all its work, which by then costs more than the wait for its end.
             kept_after: Some(budget / 2),
             // After `within`, a diagnosis may take another budget, and then finish the checks that it has begun.
             timeout: bound(within + budget, self.recovery_limit * 4),
-            ..job_of(arguments, out)
+            ..job_of(args, turns)
         };
         (budget >= load.shortest() && starts >= STARTS).then_some(job)
     }
 
-    /// The turn with which a hunt without `--budget` ends, if it has had none. It takes as long as `crash` does.
-    pub(super) fn last_job(&self, out: &Path) -> Option<Job> {
-        let mut arguments = self
-            .loads
-            .first()
-            .filter(|_| turns(out).is_empty())?
-            .arguments
-            .clone();
-        arguments.push(format!("--seed={}", self.seed));
+    /// The turn with which a hunt without `--budget` ends, unless one has checked the states that a pass requires. It
+    /// ends as soon as it has checked those that are left.
+    pub(super) fn last_job(&self, turns: &Turns) -> Option<Job> {
+        let load = (self.loads.first()).filter(|_| turns.judged.iter().all(Turn::is_unfinished))?;
+        let args = CrashArgs {
+            enough: Some(0),
+            // A cluster has this much time by default, and a larger budget would lengthen its recording.
+            budget: (!load.has_trials).then_some(ordeal_crash::LONGEST),
+            ..load.after(turns)
+        };
         Some(Job {
             timeout: bound(ordeal_crash::LONGEST * 2, self.recovery_limit * 4),
-            ..job_of(arguments, out)
+            ..job_of(args, turns)
         })
-    }
-
-    /// Records that a turn begins. It takes the place of one that did not finish.
-    pub(super) fn begin(&self, out: &Path, now: Moment) -> std::io::Result<()> {
-        let path = out.join(FOLDER).join(BEGAN);
-        let earlier = std::fs::read_to_string(&path).unwrap_or_default();
-        let [began, portion] = [now.elapsed, self.portion(used(out))].map(|it| it.as_secs_f64());
-        let line = format!("{began} {portion} {}", now.stretch());
-        let lines = earlier.lines().take(turns(out).len()).chain([line.as_str()]);
-        std::fs::create_dir_all(out.join(FOLDER))?;
-        std::fs::write(path, Vec::from_iter(lines).join("\n"))
     }
 }
 
-fn job_of(arguments: Vec<String>, out: &Path) -> Job {
+fn job_of(args: CrashArgs, turns: &Turns) -> Job {
     Job {
         label: format!("{:38}", "crash states"),
-        arguments,
-        store: Some(out.join(FOLDER)),
+        task: Some(Task::Explore(Box::new(args))),
+        store: Some(turns.store()),
         ..Job::default()
-    }
-}
-
-impl Turn {
-    fn has_doubt(&self, kind: DoubtKind) -> bool {
-        self.summary
-            .assessment()
-            .doubts()
-            .iter()
-            .any(|it| it.kind == kind)
-    }
-}
-
-/// The turns of the hunt in `out`, oldest first.
-fn turns(out: &Path) -> Vec<Turn> {
-    let text = std::fs::read_to_string(out.join(FOLDER).join(BEGAN)).unwrap_or_default();
-    let turn = |(folder, line): (PathBuf, &str)| {
-        let summary = Summary::read(&folder).ok()??;
-        let mut numbers = line.split(' ').flat_map(str::parse);
-        let [began_s, portion, stretch] =
-            [0.0, f64::MAX, 1.0].map(|default| numbers.next().unwrap_or(default));
-        Some(Turn {
-            folder: folder.canonicalize().ok()?,
-            began_s,
-            used_s: (summary.seconds / stretch).min(portion),
-            summary,
-        })
-    };
-    let all = folders(&out.join(FOLDER));
-    let all = all
-        .iter()
-        .flat_map(|test| folders(test))
-        .zip(text.lines())
-        .filter_map(turn);
-    all.filter(|it| !it.summary.findings.is_empty() || !it.has_doubt(DoubtKind::Interrupted))
-        .collect()
-}
-
-/// How much of the share the turns have used.
-fn used(out: &Path) -> Duration {
-    Duration::try_from_secs_f64(turns(out).iter().map(|it| it.used_s).sum()).unwrap_or_default()
-}
-
-impl CrashStage {
-    pub(super) fn turn_count(out: &Path) -> usize {
-        turns(out).len()
-    }
-
-    /// How long the hunt in `out` had searched when its last turn ended.
-    pub(super) fn ended(out: &Path) -> Option<Duration> {
-        Duration::try_from_secs_f64(turns(out).last().map(|it| it.began_s + it.summary.seconds)?).ok()
-    }
-
-    /// Decides whether to accept a turn's result, or to repeat the turn alone because parallel runs may have disturbed
-    /// it. A turn that merely ran out of time is not repeated.
-    pub(super) fn review(run: &Finished) -> Review {
-        let folder = run.ran.folder.as_deref();
-        let Some(stage) = folder.and_then(|it| Some(Self::of(it, Summary::read(it).ok()??))) else {
-            return Review::Accept;
-        };
-        let demands = Demands {
-            has_deadlines: stage.findings.iter().all(|it| it.may_be_slowness),
-            must_pass: prevents_pass(&stage.assessment),
-            ..Demands::default()
-        };
-        match run.company.review(Some(&stage.assessment), demands) {
-            Review::Accept => Review::Accept,
-            Review::Repeat | Review::Confirm => Review::Repeat,
-        }
-    }
-
-    fn of(folder: &Path, summary: Summary) -> Self {
-        let (whole, is_cluster) = (summary.assessment(), !summary.by_situation.is_empty());
-        // A cluster's situation may fail to come about, as a scenario's may.
-        let doubts = whole
-            .doubts()
-            .iter()
-            .filter(|it| !is_cluster || it.kind != DoubtKind::SituationMissed);
-        let assessment = Assessment::new(whole.findings.clone(), doubts.cloned());
-        Self {
-            headline: summary.headline,
-            states_checked: summary.states_checked,
-            by_situation: summary.by_situation,
-            findings: summary.findings,
-            report: folder.join("report.html"),
-            began_s: 0.0,
-            inconclusive: whole.listed_doubts().pop(),
-            assessment,
-        }
-    }
-
-    /// The results of the turns of the hunt in `out`, if one has ended.
-    pub(super) fn read(out: &Path) -> Option<Self> {
-        let of_turn = |it: Turn| Self {
-            began_s: it.began_s,
-            ..Self::of(&it.folder, it.summary)
-        };
-        let mut all = Vec::from_iter(turns(out).into_iter().map(of_turn));
-        let worst = all.iter().position(|it| it.assessment.grade() == Grade::Fail);
-        let worst = worst.or_else(|| all.iter().position(|it| prevents_pass(&it.assessment)));
-        let mut stage = all.remove(worst.or(all.len().checked_sub(1))?);
-        all.into_iter().for_each(|it| stage.add(it));
-        Some(stage)
-    }
-
-    fn add(&mut self, other: Self) {
-        self.states_checked += other.states_checked;
-        for more in other.by_situation {
-            match self
-                .by_situation
-                .iter_mut()
-                .find(|it| it.situation == more.situation)
-            {
-                Some(total) => total.add(&more),
-                None => self.by_situation.push(more),
-            }
-        }
-        for mut finding in other.findings {
-            finding.seconds += other.began_s - self.began_s;
-            let is_new = self.findings.iter().all(|it| it.signature != finding.signature);
-            self.findings.extend(is_new.then_some(finding));
-        }
-    }
-
-    /// The result of a turn that ended by itself without a verdict. `why` has its last words.
-    pub(super) fn failed(out: &Path, why: &str) -> Self {
-        let mut summary = Summary::default();
-        summary.headline = format!("no verdict; `workloads crash` shows why. It ended with: {why}");
-        Self::of(&out.join(FOLDER), summary)
-    }
-
-    /// Deletes what an unfinished turn has left.
-    pub(super) fn tidy(out: &Path) {
-        let (kept, all) = (turns(out), folders(&out.join(FOLDER)));
-        let is_kept = |it: &PathBuf| kept.iter().any(|turn| turn.folder.file_name() == it.file_name());
-        let left = all
-            .iter()
-            .flat_map(|test| folders(test))
-            .filter(|it| !is_kept(it));
-        left.for_each(|it| owned::remove(&it));
-    }
-
-    /// Describes the first new finding or, if there is none, the reason why the last turn is inconclusive.
-    pub(super) fn problem(&self) -> Option<String> {
-        let new = self.findings.iter().find(|finding| finding.known.is_none());
-        new.map(|it| format!("{}; see {}", it.cause, self.report.display()))
-            .or(self.inconclusive.clone())
-    }
-
-    /// The folders of the turns that have findings.
-    pub(super) fn folders(out: &Path) -> impl Iterator<Item = PathBuf> {
-        let turns = turns(out).into_iter();
-        turns.filter_map(|it| (!it.summary.findings.is_empty()).then_some(it.folder))
-    }
-
-    pub(super) fn line(&self) -> String {
-        format!("{} ({} states)", self.headline, self.states_checked)
     }
 }

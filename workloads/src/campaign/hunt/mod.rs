@@ -7,6 +7,7 @@
 
 mod args;
 mod crash;
+mod journal;
 mod plans;
 mod pods;
 mod report;
@@ -15,6 +16,7 @@ mod search;
 mod space;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,7 +27,7 @@ use anyhow::{Context, Result};
 use ordeal_judge::Review;
 use ordeal_judge::search::End;
 use ordeal_model::{Grade, folders, owned, write_whole};
-use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, Settings, fuse_error, workload};
+use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, RunTerms, Settings, fuse_error, workload};
 
 pub(crate) use args::HuntArgs;
 pub(crate) use pods::Pods;
@@ -34,10 +36,11 @@ use super::experiment::Subject;
 use super::reduce::{self, Reduced};
 use super::stop::Stop;
 use super::{
-    Attempts, Edition, Executor, Finished, Job, Journal, Limit, Ran, STOPPED, Strategy, Trial, Verdict, bugs,
+    Attempts, Edition, Executor, Finished, Job, Limit, Ran, STOPPED, Strategy, Task, Trial, Verdict, bugs,
     keep, soak, timeout_of,
 };
-use crash::{CrashStage, Moment};
+use crash::Moment;
+use journal::HuntJournal;
 use plans::scenarios::{DEFAULT_RUN, DEFAULT_SHARE};
 use plans::timeline::whole_millis;
 use plans::{chain, holds};
@@ -49,6 +52,7 @@ use runs::observe::{Behaviours, Observation};
 use runs::started;
 use search::Search;
 use space::Space;
+use turns::{Allotment, CrashStage, TurnEntry};
 
 /// As long as no run has had a verdict, the hunt gives up after this many runs.
 const BROKEN_AT_FIRST: usize = 3;
@@ -112,7 +116,7 @@ impl Hunt {
         let resumed = journal.entries().len();
         let mut session = RunningHunt::new(self, &out, journal);
         session.announce();
-        session.plan_crash_stage();
+        session.plan_crash_stage()?;
         let executor = Executor {
             attempts: &attempts,
             store: &store,
@@ -123,7 +127,7 @@ impl Hunt {
         if executor.execute(limit, &mut session)?.interrupted {
             session.end = End::Interrupted;
         }
-        CrashStage::tidy(&out);
+        session.journal.turns.tidy();
         page::write(&session.summary(), &out)?;
         if !self.args.no_reduce {
             session.reduce(&attempts);
@@ -153,7 +157,7 @@ impl Hunt {
     }
 
     /// Opens or creates the hunt's directory.
-    fn open(&self) -> Result<(PathBuf, Journal<Entry>)> {
+    fn open(&self) -> Result<(PathBuf, HuntJournal)> {
         let config = std::slice::from_ref(&self.space.config);
         let edition = Edition::of(self.settings(), config)?;
         // A system that was changed, perhaps to fix a finding, gets a hunt of its own.
@@ -165,34 +169,17 @@ impl Hunt {
             .collect();
         let out = (self.args.out.clone())
             .unwrap_or_else(|| soak::named_folder(&self.space.pins.store, "hunt", &self.name(), &marks));
-        let stages = [crash::FOLDER, started::FOLDER, ordeal_model::functions::FILE];
-        let outputs = [
-            "trials.jsonl",
-            "runs",
-            "plans",
-            "hunt.json",
-            "hunt.md",
-            page::PAGE,
-        ];
+        let stages = [turns::FOLDER, started::FOLDER, ordeal_model::functions::FILE];
+        let outputs = [journal::FILE, "runs", "plans", "hunt.json", "hunt.md", page::PAGE];
         let out = owned::claim(&out, &[&outputs[..], &stages].concat())?;
         for name in ["runs", "plans"] {
             fs::create_dir_all(out.join(name))
                 .with_context(|| format!("cannot write to {}", out.display()))?;
         }
-        let path = out.join("trials.jsonl");
-        if self.args.fresh {
-            Journal::<Entry>::begin_anew(&path)?;
-        }
-        let mut journal = Journal::<Entry>::open(&path, &edition)?;
+        let journal = HuntJournal::open(&out, &edition, self.args.fresh)?;
         // Only the hunt that holds the journal may delete anything.
         if self.args.fresh {
             stages.iter().for_each(|name| owned::remove(&out.join(name)));
-        }
-        // Start over: whatever prevented the system from starting may have been fixed since.
-        if journal.entries().iter().all(Entry::is_broken) {
-            drop(journal);
-            Journal::<Entry>::begin_anew(&path)?;
-            journal = Journal::open(&path, &edition)?;
         }
         Ok((out, journal))
     }
@@ -262,7 +249,7 @@ impl Hunt {
 struct RunningHunt<'a> {
     hunt: &'a Hunt,
     out: &'a Path,
-    journal: Journal<Entry>,
+    journal: HuntJournal,
     known: Behaviours,
     /// How long earlier invocations have searched.
     earlier: Duration,
@@ -273,8 +260,8 @@ struct RunningHunt<'a> {
     width: usize,
     /// `None` if no further turn of the crash states may start.
     crash: Option<&'a crash::Planned>,
-    /// The result of the last turn, if it had no verdict.
-    failed_turn: Option<CrashStage>,
+    /// Whether this invocation has started the turn with which a hunt ends.
+    has_closed: bool,
     /// Whether this invocation of `hunt` has already tried to choose its first job.
     has_started: bool,
     /// Whether [`Self::advise`] has already checked the failover time. The next field records the same for the budget.
@@ -284,17 +271,17 @@ struct RunningHunt<'a> {
 }
 
 impl<'a> RunningHunt<'a> {
-    fn new(hunt: &'a Hunt, out: &'a Path, journal: Journal<Entry>) -> Self {
+    fn new(hunt: &'a Hunt, out: &'a Path, journal: HuntJournal) -> Self {
         let mut known = Behaviours::default();
         (journal.entries().iter()).for_each(|entry| known.extend(&entry.observation.new));
         let last_run = Duration::from_secs_f64(journal.entries().last().map_or(0.0, |entry| entry.elapsed_s));
         Self {
-            earlier: last_run.max(CrashStage::ended(out).unwrap_or_default()),
+            earlier: last_run.max(journal.turns.ended()),
             started: Instant::now(),
             broken: 0,
             width: 1,
             crash: None,
-            failed_turn: None,
+            has_closed: false,
             has_started: false,
             has_timed_failover: false,
             has_checked_budget: false,
@@ -330,14 +317,18 @@ impl<'a> RunningHunt<'a> {
         }
     }
 
-    /// Says why there are no crash states, if there are none.
-    fn plan_crash_stage(&mut self) {
-        CrashStage::tidy(self.out);
+    /// Keeps the findings that a killed hunt has left, and says why there are no crash states, if there are none.
+    fn plan_crash_stage(&mut self) -> Result<()> {
+        for turn in self.journal.turns.unrecorded_findings(self.earlier) {
+            self.journal.keep_turn(turn)?;
+        }
+        self.journal.turns.tidy();
         let planned = self.hunt.crash.as_ref().map_err(String::clone);
         match planned.and_then(|it| fuse_error().map_or(Ok(it), |why| Err(why.to_string()))) {
             Ok(planned) => self.crash = Some(planned),
             Err(why) => nemesis::say!("  crash states: skipped ({why})"),
         }
+        Ok(())
     }
 
     fn elapsed(&self) -> Duration {
@@ -378,15 +369,10 @@ impl<'a> RunningHunt<'a> {
     }
 
     fn summary(&self) -> Summary<'_> {
-        let crash = CrashStage::read(self.out);
-        let has_failed = crash
-            .as_ref()
-            .is_some_and(|it| it.assessment.grade() == Grade::Fail);
-        let crash = self.failed_turn.clone().filter(|_| !has_failed).or(crash);
         Summary::of(
             self.hunt,
             self.journal.entries(),
-            crash,
+            &self.journal.turns,
             self.out,
             self.end,
             self.width,
@@ -400,8 +386,7 @@ impl<'a> RunningHunt<'a> {
             true => BROKEN_AT_FIRST,
             false => BROKEN_IN_A_ROW,
         };
-        let has_crashed =
-            CrashStage::read(self.out).is_some_and(|stage| stage.assessment.grade() == Grade::Fail);
+        let has_crashed = self.journal.turns.has_new_finding();
         let is_over = !args.keep_going && (has_crashed || past.iter().any(Entry::is_new_finding))
             || args.runs.is_some_and(|runs| past.len() >= runs as usize);
         (is_over.then_some(End::Finished)).or((self.broken >= limit).then_some(End::Broken))
@@ -469,8 +454,7 @@ impl<'a> RunningHunt<'a> {
 enum Pending {
     /// A run, and when it was chosen.
     Run(Box<(Experiment, Settings)>, Instant),
-    /// A turn of the crash states, with the number of earlier ones.
-    CrashTurn(usize),
+    CrashTurn(Allotment),
 }
 
 impl Strategy for RunningHunt<'_> {
@@ -503,7 +487,7 @@ impl Strategy for RunningHunt<'_> {
     fn record(&mut self, pending: Pending, ran: Ran) -> Result<()> {
         match pending {
             Pending::Run(it, _) => self.record_run(*it, ran),
-            Pending::CrashTurn(earlier) => self.record_crash_turn(earlier, &ran),
+            Pending::CrashTurn(allotment) => self.record_crash_turn(allotment, &ran),
         }
     }
 
@@ -524,7 +508,7 @@ impl RunningHunt<'_> {
         // The executor learns from a run how many clusters fit beside a turn.
         if !is_first
             && running.iter().all(|it| matches!(it, Pending::Run(..)))
-            && let Some(turn) = self.crash_turn(&search, false)?
+            && let Some(turn) = self.crash_turn(&search, false)
         {
             return Ok(Some(turn));
         }
@@ -553,8 +537,9 @@ impl RunningHunt<'_> {
         if next.is_none() && hunt.args.budget.is_none() {
             next = first_of(search.in_overtime(), search::OVERTIME, None);
         }
-        if next.is_none() && hunt.args.budget.is_none() && has_ended {
-            next = self.crash_turn(&Search::new(&hunt.space, &hunt.args, past, left), true)?;
+        if next.is_none() && hunt.args.budget.is_none() && has_ended && !self.has_closed {
+            next = self.crash_turn(&Search::new(&hunt.space, &hunt.args, past, left), true);
+            self.has_closed = true;
         }
         if let Some((_, Pending::Run(run, _))) = &next {
             started::add(self.out, &run.0)?;
@@ -566,23 +551,20 @@ impl RunningHunt<'_> {
 
     /// The next turn of the crash states, if one is due, or if the hunt `is_over` without one. It needs the startup time
     /// that the first run measures.
-    fn crash_turn(&self, search: &Search<'_>, is_over: bool) -> Result<Option<(Job, Pending)>> {
+    fn crash_turn(&self, search: &Search<'_>, is_over: bool) -> Option<(Job, Pending)> {
         let is_measured = !self.journal.entries().iter().all(Entry::is_broken);
         let now = Moment {
             elapsed: self.elapsed(),
             width: self.width,
             startup: search.pace(self.hunt.space.sizes[0].nodes).startup,
         };
-        let job = |it: &crash::Planned| match is_over {
-            true => it.last_job(self.out),
-            false => it.job(self.out, now).filter(|_| it.is_due(self.out, now.elapsed)),
+        let planned = self.crash.filter(|_| is_measured)?;
+        let turns = &self.journal.turns;
+        let job = match is_over {
+            true => planned.last_job(turns),
+            false => (planned.job(turns, now)).filter(|_| planned.is_due(turns, now.elapsed)),
         };
-        let planned = self.crash.filter(|_| is_measured);
-        let Some((planned, job)) = planned.and_then(|it| Some((it, job(it)?))) else {
-            return Ok(None);
-        };
-        (planned.begin(self.out, now)).context("cannot create the folder of the crash states")?;
-        Ok(Some((job, Pending::CrashTurn(CrashStage::turn_count(self.out)))))
+        Some((job?, Pending::CrashTurn(planned.allotment(turns, now))))
     }
 
     /// The job for the hunt's run of this `number`, which may take the time that is `left`.
@@ -609,19 +591,20 @@ impl RunningHunt<'_> {
                 .map(|it| it.experiment.nodes),
         );
         let is_untried = !sizes.is_empty() && !sizes.contains(&experiment.nodes);
+        // A guest has its own clock, so a simulated run gets no deadline, and runs to its end.
+        let deadline = deadline.filter(|_| config.simulation.is_none());
         let job = Job {
             label: report::lines::label(&experiment),
-            spec: Some(config.spec.clone()),
+            task: Some(Task::Run(
+                Box::new(config.spec.clone()),
+                RunTerms::until(deadline),
+            )),
             estimate: search.cost(&experiment),
             timeout: timeout_of(&config),
             // A guest's startup is measured in simulated time.
             start_limit: (is_untried && config.simulation.is_none())
                 .then(|| pace.startup * START_FACTOR + START_MARGIN),
-            // A guest has its own clock.
-            stop: deadline.map(match config.simulation {
-                Some(_) => Stop::Deadline,
-                None => Stop::Load,
-            }),
+            stop: deadline.map(Stop::Load),
             ..Job::default()
         };
         Ok((job, Pending::Run(Box::new((experiment, config)), Instant::now())))
@@ -653,25 +636,19 @@ impl RunningHunt<'_> {
         Ok(())
     }
 
-    fn record_crash_turn(&mut self, earlier: usize, ran: &Ran) -> Result<()> {
-        let stage = CrashStage::read(self.out).filter(|_| CrashStage::turn_count(self.out) > earlier);
-        match stage {
-            Some(stage) => {
-                self.failed_turn = None;
-                nemesis::say!("  crash states: {}", stage.line());
-                if stage.assessment.grade() == Grade::Fail {
-                    nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
-                }
-            }
-            None => {
-                let failed = CrashStage::failed(self.out, &ran.last_words);
-                nemesis::say!("  crash states: {}", failed.line());
-                // A cluster gets a second attempt, since any of its nodes may have been starved.
-                let is_second = self.failed_turn.replace(failed).is_some();
-                self.crash.take_if(|it| is_second || !it.is_cluster);
+    fn record_crash_turn(&mut self, allotment: Allotment, ran: &Ran) -> Result<()> {
+        self.journal.keep_turn(TurnEntry::of(allotment, ran))?;
+        let turns = &self.journal.turns;
+        if let Some(stage) = turns.stage() {
+            nemesis::say!("  crash states: {}", stage.line());
+            if stage.assessment.grade() == Grade::Fail {
+                nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
             }
         }
-        CrashStage::tidy(self.out);
+        // A cluster gets a second attempt, since any of its nodes may have been starved.
+        (self.crash).take_if(|it| turns.failures.len() > usize::from(it.is_cluster));
+        self.has_closed &= turns.failures.is_empty();
+        turns.tidy();
         page::write(&self.summary(), self.out)
     }
 

@@ -19,6 +19,7 @@ use super::runs::load_spec;
 use super::search::schedule;
 use super::search::schedule::List;
 use super::space::faults::{is_damage, killed, plain, target};
+use super::turns::Turns;
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::cli::{Command, Parsed};
@@ -159,7 +160,7 @@ fn turns(past: &[Entry], scenario: Scenario) -> Vec<Vec<FaultStep>> {
 }
 
 fn summary<'a>(hunt: &Hunt, past: &'a [Entry]) -> Summary<'a> {
-    Summary::of(hunt, past, None, Path::new("hunt"), End::Finished, 1)
+    Summary::of(hunt, past, &no_turns(), Path::new("hunt"), End::Finished, 1)
 }
 
 fn untested(hunt: &Hunt, past: &[Entry]) -> String {
@@ -435,31 +436,64 @@ fn keep_going_continues_when_its_only_workload_fails_without_faults() {
     }
 }
 
-/// The arguments of the turn of crash states that `hunt` would start in `out`, given the seconds.
-fn crash_turn(hunt: &Hunt, out: &Path, elapsed: u64, width: usize, startup: u64) -> Option<String> {
+fn exploration(job: Job) -> ordeal_crash::CrashArgs {
+    match job.task {
+        Some(Task::Explore(args)) => *args,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The turn of crash states that `hunt` would start after `turns`, given the seconds.
+fn crash_turn(
+    hunt: &Hunt,
+    turns: &Turns,
+    elapsed: u64,
+    width: usize,
+    startup: u64,
+) -> Option<ordeal_crash::CrashArgs> {
     let [elapsed, startup] = [elapsed, startup].map(Duration::from_secs);
     let now = Moment {
         elapsed,
         width,
         startup,
     };
-    let planned = hunt.crash.as_ref().ok().filter(|it| it.is_due(out, elapsed))?;
-    Some(planned.job(out, now)?.arguments.join(" "))
+    let planned = hunt.crash.as_ref().ok().filter(|it| it.is_due(turns, elapsed))?;
+    planned.job(turns, now).map(exploration)
 }
 
-/// Stores a turn of `hunt` in `out` that began after 5 s, with `summary` as its `crash.json`.
-fn store_turn(hunt: &Hunt, out: &Path, summary: &serde_json::Value) {
-    let planned = hunt.crash.as_ref().expect("crash states");
-    let (elapsed, startup) = (Duration::from_secs(5), Duration::from_secs(1));
-    let now = Moment {
-        elapsed,
-        width: 1,
-        startup,
-    };
-    planned.begin(out, now).expect("begun");
-    let folder = out.join(format!("crash/etcd-crash/{}", CrashStage::turn_count(out)));
+fn no_turns() -> Turns {
+    Turns::new(Path::new("out"))
+}
+
+fn open_journal(out: &Path) -> HuntJournal {
+    HuntJournal::open(out, &Edition::of(Vec::new(), &[]).expect("an edition"), false).expect("opened")
+}
+
+/// Writes `summary` as the `crash.json` of a turn in `out`, and returns the name of its folder.
+fn write_turn(out: &Path, number: usize, summary: &serde_json::Value) -> PathBuf {
+    let name = PathBuf::from(format!("etcd-crash/20260101T00000{number}.000Z"));
+    let folder = out.join("crash").join(&name);
     fs::create_dir_all(&folder).expect("made");
     fs::write(folder.join("crash.json"), summary.to_string()).expect("written");
+    name
+}
+
+/// Records a turn of `hunt` that began after 5 s.
+fn store_turn(hunt: &Hunt, out: &Path, journal: &mut HuntJournal, summary: &serde_json::Value) {
+    let now = Moment {
+        elapsed: Duration::from_secs(5),
+        width: 1,
+        startup: Duration::from_secs(1),
+    };
+    let turn = TurnEntry {
+        allotment: hunt
+            .crash
+            .as_ref()
+            .expect("crash states")
+            .allotment(&journal.turns, now),
+        outcome: Ok(write_turn(out, journal.turns.judged.len(), summary)),
+    };
+    journal.keep_turn(turn).expect("kept");
 }
 
 fn cluster_turn(reasons: &[ordeal_model::Doubt]) -> serde_json::Value {
@@ -472,14 +506,14 @@ fn cluster_turn(reasons: &[ordeal_model::Doubt]) -> serde_json::Value {
 fn crash_turn_fits_its_share_and_the_start_of_the_store() {
     for (flags, elapsed, width, startup, expected) in [
         ("etcd", 10, 3, 1, None),
-        ("etcd", 90, 3, 1, Some("--nodes=3 --stop-on-first --budget=120s")),
-        ("etcd --keep-going", 90, 1, 1, Some("--nodes=3 --budget=60s")),
+        ("etcd", 90, 3, 1, Some("--nodes 3 --budget 120000ms")),
+        ("etcd --keep-going", 90, 1, 1, Some("--nodes 3 --budget 60000ms")),
         (
             "etcd --nodes 5 --except compact",
             90,
             1,
             1,
-            Some("--nodes=5 --stop-on-first --except=compact --budget=60s"),
+            Some("--nodes 5 --except compact --budget 60000ms"),
         ),
         ("etcd", 280, 3, 1, None),
         ("etcd --budget 1m", 30, 3, 1, None),
@@ -489,18 +523,23 @@ fn crash_turn_fits_its_share_and_the_start_of_the_store() {
             5,
             1,
             2,
-            Some("--nodes=1 --stop-on-first --budget=60s --writes=30"),
+            Some("--writes 30 --nodes 1 --budget 60000ms"),
         ),
         ("etcd --nodes 1 --budget 45s", 5, 1, 6, None),
     ] {
         let hunt = hunt(&format!("--system {flags}")).expect(flags);
-        let turn = crash_turn(&hunt, Path::new("out"), elapsed, width, startup);
-        let is_shown = |word: &&str| {
-            ["--nodes", "--stop", "--except", "--budget", "--writes"]
-                .iter()
-                .any(|it| word.starts_with(it))
-        };
-        let shown = turn.map(|it| Vec::from_iter(it.split(' ').filter(is_shown)).join(" "));
+        let turn = crash_turn(&hunt, &no_turns(), elapsed, width, startup);
+        assert!(
+            turn.iter()
+                .all(|it| it.stop_on_first != flags.contains("--keep-going"))
+        );
+        let is_shown =
+            |pair: &&[String]| ["--nodes", "--except", "--budget", "--writes"].contains(&&*pair[0]);
+        let shown = turn.map(|it| {
+            Vec::from_iter(it.words().windows(2).filter(is_shown))
+                .concat()
+                .join(" ")
+        });
         assert_eq!(shown.as_deref(), expected, "{flags}, {elapsed} s, {width}");
     }
 }
@@ -510,23 +549,32 @@ fn crash_turn_fits_its_share_and_the_start_of_the_store() {
 fn crash_turns_continue_each_other_until_the_share_is_used() {
     let out = tempfile::tempdir().expect("a folder");
     let (out, hunt) = (out.path(), hunt("--system etcd --budget 10m").expect("valid"));
-    let last = || hunt.crash.as_ref().expect("crash states").last_job(out);
-    assert!(last().is_some_and(|it| !it.arguments.concat().contains("--budget")));
-    store_turn(&hunt, out, &cluster_turn(&[]));
-    assert!(last().is_none());
-    assert_eq!(crash_turn(&hunt, out, 200, 1, 1), None);
-    let second = crash_turn(&hunt, out, 400, 1, 1).expect("a second turn");
-    assert!(
-        second.contains("--workload=") && second.ends_with("etcd-crash/0"),
-        "{second}"
-    );
-    store_turn(&hunt, out, &cluster_turn(&[]));
-    assert_eq!(crash_turn(&hunt, out, 500, 1, 1), None);
-    let total = CrashStage::read(out).expect("results").by_situation.remove(0);
-    assert_eq!((total.points_checked, total.states), (8, 14));
+    let mut journal = open_journal(out);
+    journal.keep(simulate(&hunt, 1, |_| {}).remove(0)).expect("kept");
+    let last = |turns: &Turns| {
+        hunt.crash
+            .as_ref()
+            .expect("crash states")
+            .last_job(turns)
+            .map(exploration)
+    };
+    assert!(last(&journal.turns).is_some_and(|it| it.budget.is_none() && it.after.is_none()));
+    let unfinished = cluster_turn(&[ordeal_model::DoubtKind::OutOfTime.because("late")]);
+    store_turn(&hunt, out, &mut journal, &unfinished);
+    assert!(last(&journal.turns).is_some_and(|it| it.after.is_some()));
+    assert!(crash_turn(&hunt, &journal.turns, 200, 1, 1).is_none());
+    let second = crash_turn(&hunt, &journal.turns, 400, 1, 1).expect("a second turn");
+    assert!(second.workload.is_some(), "{second:?}");
+    assert_eq!(second.after.as_ref(), Some(&journal.turns.judged[0].folder));
+    store_turn(&hunt, out, &mut journal, &cluster_turn(&[]));
+    assert!(last(&journal.turns).is_none());
 
-    let edition = Edition::of(Vec::new(), &[]).expect("an edition");
-    let journal = Journal::open(&out.join("trials.jsonl"), &edition).expect("opened");
+    drop(journal);
+    let journal = open_journal(out);
+    assert!(crash_turn(&hunt, &journal.turns, 500, 1, 1).is_none());
+    let total = journal.turns.stage().expect("results").by_situation.remove(0);
+    assert_eq!((total.points_checked, total.states), (8, 14));
+    assert_eq!(journal.entries().len(), 1);
     assert_eq!(
         RunningHunt::new(&hunt, out, journal).earlier,
         Duration::from_secs(75)
@@ -535,11 +583,27 @@ fn crash_turns_continue_each_other_until_the_share_is_used() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn resumed_hunt_keeps_the_finding_of_a_turn_that_it_had_not_recorded() {
+    let out = tempfile::tempdir().expect("a folder");
+    let (out, hunt) = (out.path(), hunt("--system etcd").expect("valid"));
+    write_turn(out, 0, &cluster_turn(&[]));
+    let found = serde_json::json!({"verdict": "invalid", "findings": [{"signature": "lost-write"}]});
+    let name = write_turn(out, 1, &found);
+    let mut running = RunningHunt::new(&hunt, out, open_journal(out));
+    running.plan_crash_stage().expect("planned");
+    let turns = &running.journal.turns;
+    assert!(turns.has_new_finding());
+    assert!(matches!(&turns.judged[..], [only] if only.folder.ends_with(name.as_path())));
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn crash_turns_follow_the_flags_or_say_why_there_are_none() {
     for (flags, expected) in [
-        ("--recovery 1s..90s", Ok("--recovery=1s..")),
-        ("--consistency sequential", Ok("--consistency=sequential")),
-        ("--workload write-once", Ok("--workload=write-once")),
+        ("--recovery 1s..90s", Ok("--recovery 1s..")),
+        ("--consistency sequential", Ok("--consistency sequential")),
+        ("--workload write-once", Ok("--workload write-once")),
+        ("--param value_size=1024", Ok("--param value_size=1024")),
         ("--runs 3", Err("--runs")),
         ("--nemesis kill-one", Err("--nemesis")),
         ("--budget 1m", Err("a budget of")),
@@ -547,7 +611,10 @@ fn crash_turns_follow_the_flags_or_say_why_there_are_none() {
         let hunt = hunt(&format!("--system etcd {flags}")).expect(flags);
         match expected {
             Ok(flag) => {
-                let turn = crash_turn(&hunt, Path::new("out"), 90, 1, 1).expect(flags);
+                let turn = crash_turn(&hunt, &no_turns(), 90, 1, 1)
+                    .expect(flags)
+                    .words()
+                    .join(" ");
                 assert!(turn.contains(flag), "{turn}");
             }
             Err(words) => assert!(hunt.crash.is_err_and(|why| why.contains(words)), "{flags}"),
@@ -567,8 +634,14 @@ fn crash_turn_prevents_a_pass_only_if_something_failed() {
         (CutShort, false),
     ] {
         let out = tempfile::tempdir().expect("a folder");
-        store_turn(&hunt, out.path(), &cluster_turn(&[kind.because("why")]));
-        let stage = CrashStage::read(out.path()).expect("results");
+        let mut journal = open_journal(out.path());
+        store_turn(
+            &hunt,
+            out.path(),
+            &mut journal,
+            &cluster_turn(&[kind.because("why")]),
+        );
+        let stage = journal.turns.stage().expect("results");
         let prevents_pass = ordeal_judge::search::prevents_pass(&stage.assessment);
         assert_eq!(prevents_pass, !may_pass, "{kind:?}");
     }

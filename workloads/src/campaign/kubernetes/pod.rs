@@ -148,19 +148,20 @@ impl<'a> Worker<'a> {
 
     fn run(&self, order: &Order) -> Result<Ran> {
         let local = |path: &str| path.replace(FILES, &self.root);
-        let mut job = Job {
-            spec: order.spec.clone(),
-            arguments: order.arguments.iter().map(|it| local(it)).collect(),
-            timeout: order.timeout,
-            ..Job::default()
-        };
-        if let Some(spec) = &mut job.spec {
+        let mut spec = order.spec.clone();
+        if let Some(spec) = &mut spec {
             spec.system_name = local(&spec.system_name);
             spec.plan_file = spec
                 .plan_file
                 .take()
                 .map(|it| local(&it.to_string_lossy()).into());
         }
+        let job = Job {
+            task: spec.map(crate::campaign::Task::run),
+            arguments: order.arguments.iter().map(|it| local(it)).collect(),
+            timeout: order.timeout,
+            ..Job::default()
+        };
         let mut ran = self.attempts.run(&job, &self.store, |line| {
             let line = format!("{}: {}", order.name, line.trim().replace(&self.root, ""));
             nemesis::say!("{line}");

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nemesis::Span;
-use ordeal_crash::{Crash, FindingResult, NO_SCENARIO, RESULTS, Summary, findings};
+use ordeal_crash::{Crash, CrashArgs, FindingResult, NO_SCENARIO, RESULTS, Summary, findings};
 use ordeal_judge::crash_state::is_same_bug;
 use ordeal_judge::{Finding, Observation, Rate, Recurrence};
 use ordeal_model::{Doubt, DoubtKind, KnownBug, Signature, Situation, includes, origin, with_packed_scripts};
 
 use super::ReplayArgs;
-use crate::campaign::{Executor, Job};
+use crate::campaign::{Executor, Job, Task};
 
 /// A finding with this many failing states, and one for this many that were checked, did not depend on lucky timing.
 const FREQUENT: u64 = 10;
@@ -109,7 +109,7 @@ impl CrashReplay {
     }
 
     pub(super) fn fingerprint(&self, system: Option<&str>) -> Result<String> {
-        Crash::parse(&self.arguments(system))?.fingerprint()
+        Crash::new(CrashArgs::parse(&self.arguments(system))?)?.fingerprint()
     }
 
     /// The fingerprint of the programs that failed, what that is worth as a rate, and the situations that they reached.
@@ -147,9 +147,11 @@ impl CrashReplay {
             _ if finding.first_failure.is_some() => summary.states_checked,
             _ => (MARGIN * summary.states_checked as f64 * finding.seconds / summary.seconds) as u64,
         };
+        let mut args = CrashArgs::parse(&self.arguments(system))?;
+        args.enough = Some(enough);
         let job = Job {
             label: "exploring".to_owned(),
-            arguments: [self.arguments(system), vec![format!("--enough={enough}")]].concat(),
+            task: Some(Task::Explore(Box::new(args))),
             estimate: Duration::ZERO,
             timeout: left(),
             ..Job::default()

@@ -199,7 +199,7 @@ impl<'a> Campaign<'a> {
         }
         Job {
             label,
-            spec: Some(task.config.spec.clone()),
+            task: Some(super::Task::run(task.config.spec.clone())),
             estimate,
             timeout: timeout_of(&task.config),
             ..Job::default()

@@ -1,4 +1,4 @@
-//! A spec as a file: the input of a child process, and `test.toml` in a run's folder.
+//! A spec as a file: the input of the process for controls, and `test.toml` in a run's folder.
 
 use std::path::Path;
 use std::time::Duration;
@@ -31,9 +31,6 @@ struct Format {
 }
 
 impl RunSpec {
-    /// The hidden subcommand that performs the run on its standard input.
-    pub const SUBCOMMAND: &str = "run-spec";
-
     /// One line of JSON, for [`Self::receive`] in another process.
     pub fn to_line(&self) -> String {
         format!("{}\n", serde_json::json!(self))

@@ -29,8 +29,8 @@ static CONNECTION: OnceLock<Option<UnixStream>> = OnceLock::new();
 static FAILED: OnceLock<PathBuf> = OnceLock::new();
 
 /// Performs the one run of a `workloads` process, and its control if it needs one.
-pub fn run(config: &Settings, skips_control: bool) -> Result<u8> {
-    if skips_control {
+pub fn run(config: &Settings) -> Result<u8> {
+    if config.terms.is_experiment {
         let _ = CONNECTION.set(None);
     } else if !config.is_stall_control
         && !config.families.is_empty()
@@ -47,11 +47,6 @@ pub fn run(config: &Settings, skips_control: bool) -> Result<u8> {
         link_names("latest").try_for_each(|name| link(&store, &name, folder))?;
     }
     Ok(code)
-}
-
-/// Whether `reduce` or `replay` started this run.
-pub(crate) fn is_experiment() -> bool {
-    matches!(CONNECTION.get(), Some(None))
 }
 
 fn start_helper(config: &Settings) -> std::io::Result<UnixStream> {

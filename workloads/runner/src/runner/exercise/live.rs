@@ -18,7 +18,6 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::testbed::{Injection, Testbed};
 use crate::config::{Settings, rebuilds};
-use crate::runner::analyze::control;
 use crate::runner::clients::workers::Workers;
 use crate::runner::{Recording, Run};
 
@@ -55,7 +54,7 @@ impl<'a> LiveTestbed<'a> {
             recording,
             processes: Vec::from_iter(1..=config.concurrency as u64),
             last_dump: Dump::default(),
-            sending: (config.script.is_some() && !control::is_experiment()).then(|| config.longest_load()),
+            sending: (config.script.is_some() && !config.terms.is_experiment).then(|| config.longest_load()),
         })
     }
 

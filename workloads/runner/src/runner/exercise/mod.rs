@@ -24,7 +24,6 @@ use ordeal_judge::Note;
 use ordeal_model::{Script, write_whole};
 
 use super::clients::workers::Workers;
-use super::recording::time_left;
 use super::{Recording, Run};
 use live::LiveTestbed;
 use options::Options;
@@ -39,7 +38,7 @@ impl Run<'_> {
         let (exerciser, members) = (testbed.exerciser.clone(), self.cluster.serving());
         let nodes = members.iter().map(|it| it.id.to_string()).collect();
         let options = Options {
-            deadline: time_left().map(|left| testbed.now() + left),
+            deadline: config.terms.time_left().map(|left| testbed.now() + left),
             ..Options::new(config, &exerciser.table, nodes)
         };
         let mut session = Exerciser::new(testbed, options);

@@ -12,7 +12,7 @@ use ordeal_model::simulation::Record;
 use ordeal_model::{RunDir, System};
 
 use super::pods::catch_signals;
-use crate::config::{RunSpec, Settings};
+use crate::config::{RunSpec, Settings, TASK, Task};
 use crate::runner::analyze::{closing_line, conclude, report_is_in};
 
 pub(crate) fn run(config: &Settings, options: &Simulation) -> Result<u8> {
@@ -122,7 +122,7 @@ fn inputs(config: &Settings) -> Result<(Inputs, RunSpec)> {
         capture: None,
         ..config.spec.clone()
     };
-    inputs.set_command(vec![RunSpec::SUBCOMMAND.to_owned()], inside.to_line());
+    inputs.set_command(vec![TASK.to_owned()], <Task>::run(inside.clone()).to_line());
     Ok((inputs, inside))
 }
 

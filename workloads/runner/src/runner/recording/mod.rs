@@ -15,7 +15,6 @@ pub(super) mod probes;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use checker::history::{Header, History};
@@ -29,21 +28,13 @@ use super::Run;
 use super::policy::observer::Observer;
 use super::process::progress::Live;
 use super::process::signals::Signals;
+use crate::config::RunTerms;
 use assertions::Assertions;
 use faults::Watch;
 
-/// The variable through which a campaign tells a run when its budget ends, in milliseconds since 1970.
-pub const DEADLINE: &str = "ORDEAL_DEADLINE";
 /// The error of the operations that a crash state has interrupted.
 const ALL_FAILED: &str = "all nodes failed before a response";
 const BUDGET_ENDED: &str = "the budget ended";
-
-/// The time until the budget of the campaign that started this run ends.
-pub(super) fn time_left() -> Option<Duration> {
-    let millis = std::env::var(DEADLINE).ok()?.parse().ok()?;
-    let deadline = SystemTime::UNIX_EPOCH + Duration::from_millis(millis);
-    Some(deadline.duration_since(SystemTime::now()).unwrap_or_default())
-}
 
 /// The history being written, and everything that may end the load early.
 pub(super) struct Recording {
@@ -79,8 +70,8 @@ impl Recording {
     }
 
     /// Ends the load when the budget of the campaign that started this run ends, and then waits for ever.
-    pub(super) async fn end_at_deadline(&self) -> Infallible {
-        if let Some(left) = time_left() {
+    pub(super) async fn end_at_deadline(&self, terms: RunTerms) -> Infallible {
+        if let Some(left) = terms.time_left() {
             tokio::time::sleep(left).await;
             if !self.stop.send_replace(true) {
                 self.note_deadline();

@@ -14,11 +14,11 @@ use super::reach::{self, Row};
 use super::verdict::{Gaps, HuntVerdict, advised_minutes, needed_budget, verdict};
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::hunt::Hunt;
-use crate::campaign::hunt::crash::CrashStage;
 use crate::campaign::hunt::runs::experiment::{Entry, Experiment, Scenario};
 use crate::campaign::hunt::runs::observe::{Behaviours, Kind};
 use crate::campaign::hunt::search::Search;
 use crate::campaign::hunt::search::schedule::List;
+use crate::campaign::hunt::turns::{CrashStage, Turns};
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Results, Tally, Verdict};
 
@@ -116,7 +116,7 @@ impl<'a> Summary<'a> {
     pub(crate) fn of(
         hunt: &Hunt,
         past: &'a [Entry],
-        crash: Option<CrashStage>,
+        turns: &Turns,
         out: &Path,
         end: End,
         width: usize,
@@ -148,6 +148,7 @@ impl<'a> Summary<'a> {
             .map(|(run, entry)| HuntFinding::of(run, entry, out))
             .collect();
         let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
+        let crash = turns.stage();
         let gaps = Gaps::of(hunt, past, &items, needed_s);
         let (grade, mut sentence) = verdict(past, crash.as_ref(), &gaps, end);
         let verdict = HuntVerdict::from(grade);
@@ -155,7 +156,7 @@ impl<'a> Summary<'a> {
             .iter()
             .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
-        let folders = CrashStage::folders(out).chain(found);
+        let folders = turns.with_findings().chain(found);
         let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget().as_secs_f64())
         {
             _ if verdict == HuntVerdict::Invalid && !args.keep_going => "use --keep-going".to_owned(),

@@ -9,10 +9,10 @@ use serde::Serialize;
 
 use crate::campaign::Verdict;
 use crate::campaign::hunt::Hunt;
-use crate::campaign::hunt::crash::CrashStage;
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::search::schedule::List;
 use crate::campaign::hunt::search::{Item, schedule};
+use crate::campaign::hunt::turns::CrashStage;
 
 /// The verdict of a hunt, as `hunt.json` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
