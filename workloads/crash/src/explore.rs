@@ -70,6 +70,8 @@ pub(super) struct Explored {
     pub(super) total: u64,
     /// The points at which at least the likeliest states were checked.
     pub(super) points: BTreeSet<usize>,
+    /// Those at which some torn states were.
+    pub(super) torn_points: BTreeSet<usize>,
     /// The number of recoveries that were recorded, and of the states that were checked during them.
     pub(super) recoveries: (usize, u64),
     /// The number of kinds of damage whose recovery was not explored, or only in part.
@@ -226,11 +228,13 @@ impl<'a> Explorer<'a> {
         }
         let findings = self.findings.into_inner().into_values().collect();
         let explored = self.explored.into_inner();
-        let required = &self.plan.points.representatives;
-        let unchecked = required.iter().filter(|point| !explored.points.contains(point));
-        let kinds_unchecked = unchecked.map(|point| kind(self.plan.timeline, *point)).collect();
+        let Plan { timeline, points, .. } = self.plan;
+        let unchecked = (points.representatives.iter()).filter(|point| !explored.points.contains(point));
+        let untorn = (points.tears.iter()).filter(|point| !explored.torn_points.contains(point));
+        let mut kinds_unchecked = Vec::from_iter(unchecked.map(|point| kind(timeline, *point)));
+        kinds_unchecked.extend(untorn.map(|point| format!("a torn {}", kind(timeline, *point))));
         Explored {
-            kinds: required.len(),
+            kinds: points.representatives.len() + points.tears.len(),
             kinds_unchecked,
             recoveries_left: explored.recoveries_left + self.survived.into_inner().values().flatten().count(),
             findings,
@@ -249,6 +253,7 @@ impl<'a> Explorer<'a> {
                     .representatives
                     .iter()
                     .all(|point| explored.points.contains(point))
+                && (self.plan.points.tears.iter()).all(|point| explored.torn_points.contains(point))
         };
         Instant::now() > self.plan.deadline
             || self.is_stopped()
@@ -311,10 +316,11 @@ impl<'a> Explorer<'a> {
                 }
             }
         }
-        self.explored
-            .lock()
-            .points
-            .extend((round == Round::Likeliest).then_some(disks.point));
+        match round {
+            Round::Likeliest => _ = self.explored.lock().points.insert(disks.point),
+            Round::SomeTears => _ = self.explored.lock().torn_points.insert(disks.point),
+            _ => {}
+        }
         Ok(())
     }
 

@@ -465,7 +465,7 @@ impl Crash {
         let points = Points {
             order: points.clone(),
             representatives: points,
-            skipped: 0,
+            ..Points::default()
         };
         let plan = Plan {
             points: &points,

@@ -25,6 +25,8 @@ pub(super) struct Points {
     /// The points that a pass requires: the first of each [`kind`] and each of its [`exposures`]. Responses come first,
     /// and then the other points that have an exposure.
     pub(super) representatives: Vec<usize>,
+    /// The points whose torn states a pass requires: the first write to each kind of file that can tear.
+    pub(super) tears: Vec<usize>,
     /// The number of points that were left out because they repeat the calls of earlier ones.
     pub(super) skipped: usize,
 }
@@ -87,6 +89,17 @@ impl Points {
             )
         });
         let order = Vec::from_iter(points.iter().map(|(point, _)| *point));
+        let mut torn = BTreeSet::new();
+        let is_first_tear = |(point, situation): &&(usize, Situation)| {
+            situation.can_tear
+                && timeline.call(*point).bytes > 0
+                && torn.insert(pattern(&timeline.call(*point).path))
+        };
+        let tears = points
+            .iter()
+            .filter(is_first_tear)
+            .map(|(point, _)| *point)
+            .collect();
         let (exposures, mut kinds) = (exposures(timeline), BTreeSet::new());
         // A store that reorganises its files by itself may run other code than it does on request.
         points.retain(|(point, situation)| {
@@ -98,6 +111,7 @@ impl Points {
         Self {
             order,
             representatives,
+            tears,
             skipped,
         }
     }

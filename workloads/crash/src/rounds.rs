@@ -35,14 +35,18 @@ pub(super) enum Round {
 /// The rounds of all points, in order. Without `is_exhaustive`, only those of the first pass.
 pub(super) fn schedule(points: &Points, is_exhaustive: bool) -> Vec<(usize, Round)> {
     let each = |points: &[usize], round| Vec::from_iter(points.iter().map(|point| (*point, round)));
-    // One point of each kind comes first, because a pass requires its likeliest states.
+    // One point of each kind comes first, because a pass requires its likeliest states, and some torn ones.
     let untorn = [Round::Likeliest, Round::Whole];
-    let mut tasks = untorn.map(|round| each(&points.representatives, round)).concat();
+    let mut tasks = each(&points.representatives, Round::Likeliest);
+    tasks.extend(each(&points.tears, Round::SomeTears));
+    tasks.extend(each(&points.representatives, Round::Whole));
     for point in &points.order {
         if !points.representatives.contains(point) {
             tasks.extend(untorn.map(|round| (*point, round)));
         }
-        tasks.push((*point, Round::SomeTears));
+        if !points.tears.contains(point) {
+            tasks.push((*point, Round::SomeTears));
+        }
     }
     if is_exhaustive {
         let later = [
@@ -155,6 +159,7 @@ mod tests {
             let points = Points {
                 order: vec![0, 1],
                 representatives: vec![1],
+                tears: vec![1],
                 skipped: 0,
             };
             let states = schedule(&points, true).into_iter().flat_map(|(point, round)| {

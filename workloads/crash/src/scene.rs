@@ -25,6 +25,9 @@ pub(super) struct Scene {
     /// How the nodes failed, if they were not just killed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failure: Option<ProcessChange>,
+    /// Whether the clients pad some values.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_large_values: bool,
     /// The lines of the history before the crash.
     #[serde(skip)]
     pub(super) history: Vec<u8>,

@@ -66,6 +66,7 @@ impl SecondFailures {
         {
             points.order.clear();
             points.representatives.clear();
+            points.tears.clear();
         }
         timeline.focus(&points.order);
         let now = Instant::now();

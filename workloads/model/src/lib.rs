@@ -43,7 +43,7 @@ pub use secrets::{
 };
 pub use system::Member;
 pub use system::planted_bugs::{BUGS, Bug};
-pub use system::vary::{LARGEST_VALUE, PADDING, Params, VALUE_SIZE, assignments, can_pad};
+pub use system::vary::{LARGEST_VALUE, PADDED_EVERY, PADDING, Params, VALUE_SIZE, assignments, can_pad};
 pub use system::{
     ARGS, Answer, Bindings, Body, CONSISTENCY_MODEL, Call, CallTemplate, ClientProgram, Clients,
     CommandTemplate, CustomKind, Dependency, Deployment, DriverKind, DumpSource, Durability, DurationRange,

@@ -15,20 +15,28 @@ static FILLER: LazyLock<String> = LazyLock::new(|| {
         .repeat(2 * (LARGEST_VALUE >> 16))
 });
 
-/// The number of bytes that are added to each value.
 #[derive(Clone, Copy)]
-pub(super) struct Padding(usize);
+pub(super) struct Padding {
+    bytes: usize,
+    /// They are added to the multiples of this.
+    every: i64,
+}
 
 impl Padding {
     pub(super) fn of(system: &System) -> Option<Self> {
-        system.params.get(PADDING)?.parse().ok().map(Self)
+        let text = system.params.get(PADDING)?;
+        let (bytes, every) = text.split_once('/').unwrap_or((text, "1"));
+        Some(Self {
+            bytes: bytes.parse().ok()?,
+            every: every.parse().ok()?,
+        })
     }
 
     fn padded(self, value: &Value) -> Value {
         match value {
-            Value::Int(number) => {
+            Value::Int(number) if number % self.every == 0 => {
                 let start = (*number as usize).wrapping_mul(7919) % LARGEST_VALUE;
-                format!("{number}x{}", &FILLER[start..start + self.0]).into()
+                format!("{number}x{}", &FILLER[start..start + self.bytes]).into()
             }
             Value::List(pair) => Value::List(pair.iter().map(|it| self.padded(it)).collect()),
             other => other.clone(),
@@ -65,7 +73,7 @@ mod tests {
 
     #[test]
     fn only_an_intact_value_loses_its_padding() {
-        let padding = Padding(100);
+        let padding = Padding { bytes: 100, every: 1 };
         let [one, two] = [1, 2].map(|it| padding.enter(Invocation::new("set", "k", Value::Int(it))).value);
         let [one, two] = [&one, &two].map(|it| it.as_str().expect("a string"));
         assert_eq!(

@@ -85,6 +85,7 @@ pub(super) struct ClusterRecord {
     pub(super) doubt: Option<String>,
     /// Whether the data is checked with the dumps of `exercise`.
     pub(super) has_dumps: bool,
+    pub(super) has_large_values: bool,
     /// A moment without load or faults, after the first episode.
     pub(super) quiet: Instant,
     pub(super) end: Instant,
@@ -139,7 +140,7 @@ impl Recorder<'_> {
     /// Records all situations, in at most two thirds of `budget`. It needs a thread of its own.
     pub(super) fn record(self, dir: &RunDir, budget: Duration) -> Result<ClusterRecord> {
         let (began, budget) = (Instant::now(), budget.min(LONGEST_BUDGET));
-        let record = self.with_cluster(dir, None, |player| {
+        let record = self.with_cluster(dir, None, |player, has_large_values| {
             let folders = Vec::from_iter((0..self.setup.config.nodes).map(|it| dir.join(name(it).as_str())));
             let load_dirs = || {
                 folders
@@ -187,6 +188,7 @@ impl Recorder<'_> {
                 unfinished: session.unfinished,
                 doubt,
                 has_dumps: config.workload == AnyWorkload::Sequences,
+                has_large_values,
                 quiet,
                 end,
                 history,
@@ -222,7 +224,7 @@ impl Recorder<'_> {
         let folder = dir.join(CONTROL);
         let errors = crate::on_thread(|| {
             std::fs::create_dir_all(&folder)?;
-            self.with_cluster(&RunDir::existing(&folder), None, |player| {
+            self.with_cluster(&RunDir::existing(&folder), None, |player, _| {
                 player.play(&script, Instant::now() + LONGEST_BUDGET)?;
                 player.finish(true, true)
             })?;
@@ -246,7 +248,7 @@ impl Recorder<'_> {
         limit: Duration,
     ) -> Result<Recording> {
         let deadline = Instant::now() + limit;
-        self.with_cluster(dir, Some(tracer.clone()), |player| {
+        self.with_cluster(dir, Some(tracer.clone()), |player, _| {
             let tracer = tracer.clone();
             player
                 .lab()?
@@ -258,11 +260,12 @@ impl Recorder<'_> {
         })
     }
 
+    /// `work` also learns whether some values are large.
     fn with_cluster<T>(
         self,
         dir: &RunDir,
         tracer: Option<Arc<Tracer>>,
-        work: impl FnOnce(&mut Player<'_>) -> Result<T>,
+        work: impl FnOnce(&mut Player<'_>, bool) -> Result<T>,
     ) -> Result<T> {
         let adapt = move |spec: &mut NodeSpec| {
             spec.forward.clear();
@@ -272,7 +275,10 @@ impl Recorder<'_> {
         let (binary, bug) = (self.subject.binary().clone(), self.subject.source.bug.clone());
         let mut provisioner =
             LabProvisioner::entered(self.handle.isolate_thread(&[])?, binary, bug, Box::new(adapt));
-        with_player(&self.setup.config, &mut provisioner, dir, work)
+        with_player(&self.setup.config, &mut provisioner, dir, |player| {
+            let has_large_values = self.setup.wants_large_values() && player.pad_some_values();
+            work(player, has_large_values)
+        })
     }
 }
 

@@ -52,6 +52,7 @@ impl<'a> ClusterExplorer<'a> {
             further_writes: self.further_writes,
             repeated: repeated(episode, *node, may_leave_file),
             failure: (!losses.is_empty()).then_some(ProcessChange::PowerFailure { torn }),
+            has_large_values: self.record.has_large_values,
             history: self.record.history_before(end).to_vec(),
             calls: self.record.journal.before(end),
         };

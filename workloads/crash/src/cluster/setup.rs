@@ -8,7 +8,10 @@ use nemesis::fault::script::{Script, Step};
 use nemesis::{FaultKind, FaultSpec, Target};
 use ordeal_judge::consistency::Consistency;
 use ordeal_model::scenario::{PREFIX, situations};
-use ordeal_model::{AnyWorkload, DriverKind, Durability, System, WRITE_ONCE, Weighed, Workload, is_write};
+use ordeal_model::{
+    AnyWorkload, DriverKind, Durability, Load, PADDING, System, WRITE_ONCE, Weighed, Workload, can_pad,
+    is_write,
+};
 use ordeal_runner::{ClusterName, Flag, RunSpec, Settings, promises_recovery, workload};
 
 use crate::args::CrashArgs;
@@ -170,6 +173,21 @@ impl Setup {
         Ok(Some(config)
             .filter(|it| nodes == 1 || it.has_replicas())
             .ok_or("the system has no replicas"))
+    }
+
+    /// Whether some values of the load should be large, if the store takes them. Only a write that crosses a page can tear.
+    pub(super) fn wants_large_values(&self) -> bool {
+        let Settings { system, .. } = &self.config;
+        let operations = |load: Box<dyn Load>| Vec::from_iter(load.shares().iter().map(|(f, _)| *f));
+        self.config.workload.built_in().is_some()
+            && self.config.load().is_ok_and(|load| can_pad(&operations(load)))
+            && system.has_strings()
+            && !system.params.contains_key(PADDING)
+            && !system
+                .scope
+                .except
+                .iter()
+                .any(|it| it == "torn-write" || it == "power-failure")
     }
 
     fn add_built_in(&mut self) -> Result<()> {

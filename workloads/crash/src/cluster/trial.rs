@@ -150,6 +150,9 @@ impl<'a> Trials<'a> {
     fn settings(&self, state: &ClusterState<'_>, patience: Patience) -> Settings {
         let mut config = self.recorder.setup.config.clone();
         config.keep_going = false;
+        if state.scene.has_large_values {
+            config.system.pad_some_values();
+        }
         // Only the search for its cause shows whether a lost write is the known one.
         let is_for_judge = |it: &ordeal_model::KnownBug| !it.signature.what.contains(LOST_WRITE);
         config.known_bug.retain(is_for_judge);

@@ -9,8 +9,10 @@ use super::{Encoding, Pointer, System};
 
 /// The built-in setting for the number of bytes that clients add to each value.
 pub const VALUE_SIZE: &str = "value_size";
-/// The param through which clients get that number. No param of a system file can have this name.
+/// The param through which clients get that number, and after a `/` how seldom they add it. No param of a system file can have this name.
 pub const PADDING: &str = "{padding}";
+/// The values that [`System::pad_some_values`] makes large are the multiples of this.
+pub const PADDED_EVERY: i64 = 13;
 pub const LARGEST_VALUE: usize = 1 << 20;
 
 /// Values of params, by name.
@@ -105,6 +107,11 @@ pub fn assignments(params: &Params) -> Option<String> {
 }
 
 impl System {
+    /// Makes clients add more than a page to some values, so that their writes can tear.
+    pub fn pad_some_values(&mut self) {
+        (self.params).insert(PADDING.to_owned(), format!("4200/{PADDED_EVERY}"));
+    }
+
     /// Whether values may be strings, and so large.
     pub fn has_strings(&self) -> bool {
         let steps = self.operation.get("get").into_iter().flat_map(|get| &get.steps);

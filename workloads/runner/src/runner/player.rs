@@ -13,7 +13,7 @@ use nemesis::plan::FaultStep;
 use nemesis::{FaultKind, FaultPlan, FaultSpec, NodeId};
 use ordeal_cluster::{Client, Exerciser, Provisioner, StartPlan, programs_folder};
 use ordeal_judge::{FINAL, Plan};
-use ordeal_model::{AnyWorkload, Invocation, Load, LoadJournal, Outcome, RunDir};
+use ordeal_model::{AnyWorkload, Invocation, Load, LoadJournal, Outcome, PADDED_EVERY, RunDir, System};
 use tokio::runtime::Runtime;
 
 use super::clients::sampled::Sampled;
@@ -30,6 +30,8 @@ use crate::config::{LONGEST_LOAD, Settings};
 
 /// How often a running script is checked for a reason to end it.
 const POLL: Duration = Duration::from_millis(50);
+/// A key that no workload uses.
+const PROBE: &str = "probe";
 
 /// A cluster with its clients and its history.
 pub struct Player<'a> {
@@ -210,15 +212,47 @@ impl Player<'_> {
 
     /// Sends `request` to one node after another, until one accepts it. The history does not have it.
     pub fn is_accepted(&self, request: &Invocation) -> bool {
-        let Workers {
-            client,
-            system,
-            nodes,
-            ..
-        } = &self.workers;
-        let mut outcomes =
-            (nodes.iter()).map(|(_, node)| self.runtime.block_on(client.invoke(system, *node, request)));
-        outcomes.any(|it| matches!(it, Outcome::Ok { .. }))
+        self.served(&self.workers.system, request).is_some()
+    }
+
+    /// The result of `request` at the first node that accepts it.
+    fn served(&self, system: &System, request: &Invocation) -> Option<Value> {
+        let Workers { client, nodes, .. } = &self.workers;
+        (nodes.iter()).find_map(|(_, node)| {
+            match self.runtime.block_on(client.invoke(system, *node, request)) {
+                Outcome::Ok { value, .. } => Some(value.unwrap_or_default()),
+                _ => None,
+            }
+        })
+    }
+
+    /// Makes some of the load's values large from now on, if the store returns such a value whole. Returns whether it does.
+    pub fn pad_some_values(&mut self) -> bool {
+        let probe = |f, value| Invocation::new(f, PROBE, value);
+        let patience = self.startup * 3 + Duration::from_secs(3);
+        let soon = |is_done: &dyn Fn() -> bool| {
+            let deadline = Instant::now() + patience;
+            while !is_done() && Instant::now() < deadline {
+                std::thread::sleep(POLL);
+            }
+        };
+        // A refusal of the large value says something only once the store accepts writes.
+        soon(&|| self.is_accepted(&probe("set", Value::Int(1))));
+        let mut padded = System::clone(&self.workers.system);
+        padded.pad_some_values();
+        let large = Value::Int(PADDED_EVERY);
+        if self.served(&padded, &probe("set", large.clone())).is_none() {
+            return false;
+        }
+        let read = || self.served(&padded, &probe("get", Value::Nil));
+        soon(&|| read().is_some_and(|it| ![Value::Nil, Value::Int(1)].contains(&it)));
+        let is_whole = read() == Some(large);
+        // The large value would make every snapshot larger.
+        self.is_accepted(&probe("set", Value::Int(1)));
+        if is_whole {
+            self.workers.system = Arc::new(padded);
+        }
+        is_whole
     }
 
     pub fn lab(&self) -> Result<Lab> {
