@@ -6,6 +6,9 @@ use serde_json::Value as Json;
 
 use crate::program::{folder, said, workloads};
 
+/// A load that ends after a number of operations, however slow the machine is.
+const ENOUGH: &str = "--ops 400 --time-limit 3m --timeout 20s";
+
 /// Runs one node without faults, expects the exit code, and returns what was printed.
 fn run(dir: &Path, system: &str, more: &str, code: i32) -> String {
     let arguments = format!("--nodes 1 --nemesis none --concurrency 8 --rate 200 --seed 5 {more}");
@@ -100,13 +103,18 @@ fn one_flag_selects_the_isolation_level_and_the_model() {
 #[test]
 fn kvnode_serves_transactions_and_watches_over_grpc() {
     let dir = folder();
-    run(dir.path(), "kvnode:grpc", "--workload watch --time-limit 4s", 0);
+    run(
+        dir.path(),
+        "kvnode:grpc",
+        &format!("--workload watch {ENOUGH}"),
+        0,
+    );
     let has_changes = |value: &Json| value.as_array().is_some_and(|changes| changes.len() > 1);
     assert!(succeeded(dir.path(), "watch").iter().any(has_changes));
     run(
         dir.path(),
         "kvnode:grpc",
-        "--workload list-append --time-limit 3s",
+        &format!("--workload list-append {ENOUGH}"),
         0,
     );
     assert!(!succeeded(dir.path(), "txn").is_empty());
@@ -134,7 +142,7 @@ fn kvnode_serves_grpc_over_tls_to_a_client_with_a_certificate() {
     run(
         dir.path(),
         file.to_str().expect("UTF-8"),
-        "--workload register --time-limit 2s",
+        &format!("--workload register {ENOUGH}"),
         0,
     );
     assert!(!succeeded(dir.path(), "set").is_empty());
@@ -144,7 +152,7 @@ fn kvnode_serves_grpc_over_tls_to_a_client_with_a_certificate() {
 #[ignore = "needs etcd"]
 fn etcd_serves_writes_and_watches_over_grpc() {
     let dir = folder();
-    run(dir.path(), "etcd:grpc", "--workload watch --time-limit 4s", 0);
+    run(dir.path(), "etcd:grpc", &format!("--workload watch {ENOUGH}"), 0);
     let has_changes = |value: &Json| value.as_array().is_some_and(|changes| changes.len() > 1);
     assert!(succeeded(dir.path(), "watch").iter().any(has_changes));
     assert!(!succeeded(dir.path(), "cas").is_empty());
