@@ -52,7 +52,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nemesis::backend::lab::LabHandle;
-use ordeal_judge::Finding;
 use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::redacted::{remember, write_report};
 use ordeal_model::{Doubt, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole};

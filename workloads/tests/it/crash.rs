@@ -143,8 +143,36 @@ fn a_torn_tail_that_shows_only_after_further_writes_is_found() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn shortest_search_does_not_pass_a_store_that_mishandles_a_torn_write() {
+    let dir = folder();
+    let system = journal(dir.path(), "torn-tail", "");
+    let out = expect(
+        dir.path(),
+        &format!("crash --system {system} --budget 10m --writes 8 --enough 0"),
+        1,
+    );
+    assert!(out.contains("needs torn-write"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn a_write_that_stays_in_memory_needs_only_a_kill() {
-    assert_eq!(finding(folder().path(), "buffered")["kill_is_enough"], true);
+    let dir = folder();
+    let finding = finding(dir.path(), "buffered");
+    assert_eq!(finding["kill_is_enough"], true);
+
+    let trial = finding["trial"].as_str().expect("a path");
+    let out = expect(dir.path(), &format!("analyze {trial}"), 1);
+    assert!(
+        out.contains(finding["effect"].as_str().expect("a clause")),
+        "{out}"
+    );
+    // The verdict comes from the folder: a weaker promise there allows the loss.
+    let history = Path::new(trial).join("history.jsonl");
+    let weaker = (fs::read_to_string(&history).expect("written"))
+        .replace(r#""durability":"acknowledged""#, r#""durability":"opens""#);
+    fs::write(history, weaker).expect("writable");
+    expect(dir.path(), &format!("analyze {trial}"), 2);
 }
 
 #[test]
@@ -414,6 +442,12 @@ fn command_is_checked_against_what_it_had_printed() {
         &format!("crash --replay {}", finding["folder"].as_str().expect("a path")),
         1,
     );
+    let out = expect(
+        dir.path(),
+        &format!("analyze {}", finding["trial"].as_str().expect("a path")),
+        1,
+    );
+    assert!(out.contains("the check fails with exit code"), "{out}");
     let known = ["--known-bug", "check-failed needs power-failure in f=reported"];
     assert!(command(dir.path(), early, IS_WHOLE, &known, 0).contains("Known bug: reported"));
 }

@@ -12,7 +12,7 @@ use crate::storms::{SYSTEM, store};
 fn crash(dir: &Path, system: &str, change: (&str, &str)) -> String {
     store(dir, system, change);
     format!(
-        "crash --budget 10m --enough 30 --system {}/system.toml",
+        "crash --budget 10m --enough 30 --jobs 3 --system {}/system.toml",
         dir.display()
     )
 }
@@ -179,6 +179,33 @@ fn leftover_file_that_harms_only_the_next_snapshot_is_found() {
     // If another node exits first, the window starts at a later call on that file.
     let window = regex_lite::Regex::new(r"between call \d+ \(\w+ `snapshot.new`[^)]*\) and call").unwrap();
     assert!(window.is_match(&out), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn cluster_that_cannot_read_a_torn_record_does_not_pass_although_its_log_is_short() {
+    let dir = folder();
+    let dir = dir.path();
+    let system = format!("{SYSTEM}\n[scenario.brief]\nsteps = [{{ await = 'write', count = 100 }}]\n");
+    let strict = (
+        "except (FileNotFoundError, ValueError):",
+        "except FileNotFoundError:",
+    );
+    let out = expect(
+        dir,
+        &format!("{} --scenario brief", crash(dir, &system, strict)),
+        1,
+    );
+    assert!(out.contains("does-not-open needs torn-write in log"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn broker_that_forgets_its_messages_does_not_pass() {
+    let dir = folder();
+    let system = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks/broker/system.toml");
+    let out = expect(dir.path(), &format!("crash --jobs 1 --system {system}"), 1);
+    assert!(out.contains("lost"), "{out}");
 }
 
 #[test]

@@ -202,6 +202,21 @@ fn end_of_the_budget_hides_no_stall() {
 }
 
 #[test]
+fn end_of_the_budget_hides_no_stall_of_an_exercise() {
+    let dir = folder();
+    let system = after_script(
+        dir.path(),
+        "echo >> starts; [ $(wc -l < starts) = 1 ] || sleep 1000",
+    );
+    let exercise =
+        "[exercise]\nrequests = ['GET /{key}/{number}']\ndump.requests.value = 'GET /{key}'\nsequences = 3\n";
+    fs::write(&system, fs::read_to_string(&system).expect("written") + exercise).expect("writable");
+    let flags = "--workload exercise --budget 8s --recovery 1s..20s --no-reduce";
+    let text = exits(dir.path(), &format!("hunt --system {system} {GENTLY} {flags}"), 1);
+    assert!(text.contains("no-recovery"), "{text}");
+}
+
+#[test]
 fn final_reads_end_soon_after_a_violation() {
     let dir = folder();
     // Each request takes 10 ms, so the final reads of all keys would take half a minute.

@@ -257,4 +257,7 @@ fn crash_checks_each_state_with_a_workload_of_the_users_own() {
     );
     let finding = dir.path().join("store/latest/findings/1");
     expect(dir.path(), &format!("crash --replay {}", finding.display()), 1);
+    let analyze = format!("analyze {}/trial", finding.display());
+    assert!(expect(dir.path(), &analyze, 254).contains("--run-program"));
+    expect(dir.path(), &format!("{analyze} --run-program"), 1);
 }

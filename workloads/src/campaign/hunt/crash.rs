@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ordeal_crash::{Crash, CrashArgs};
-use ordeal_runner::{Flag, RunSpec};
+use ordeal_runner::{Flag, RunSpec, fuse_error};
 
 use super::args::HuntArgs;
 use super::space::Space;
@@ -25,6 +25,15 @@ const OVERRUN: u32 = 3;
 /// shortened to one write per start, but to no fewer writes than the lower limit. A longer load would produce many more
 /// crash states than could be checked.
 const FEW_WRITES: (u32, u32) = (16, 64);
+
+/// Why a hunt has no crash states.
+#[derive(Debug, derive_more::Display)]
+pub(super) enum Absence {
+    /// The flags or the system file rule them out.
+    Excluded(String),
+    /// The store promises to survive them, but this machine cannot test that.
+    Impossible(String),
+}
 
 /// The turns that a hunt may run.
 #[derive(Debug)]
@@ -80,10 +89,7 @@ fn obstacle(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Option<&'static 
             typed.except.iter().any(|name| name == "power-failure"),
             "--except has power-failure",
         ),
-        (
-            !config.is_in_lab() || config.is_on_loopback(),
-            "the nodes are not in the lab",
-        ),
+        (!config.is_in_lab(), "the nodes are not in the lab"),
         (
             !space.sizes[0].survives_outage(),
             "the store need not survive a kill of all nodes",
@@ -108,8 +114,23 @@ impl Moment {
 }
 
 impl Planned {
-    /// Fails with the reason why this hunt has no crash states.
-    pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Result<Self, String> {
+    pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Result<Self, Absence> {
+        let planned = Self::in_scope(args, typed, space).map_err(Absence::Excluded)?;
+        let config = &space.config;
+        let lack = match config.is_on_loopback() {
+            true => Some("the nodes are plain processes".to_owned()),
+            false => fuse_error().map(|why| why.to_string()),
+        };
+        let is_excluded = config.system.scope.except.iter().any(|it| it == "power-failure");
+        match lack {
+            None => Ok(planned),
+            Some(why) if is_excluded => Err(Absence::Excluded(why)),
+            Some(why) => Err(Absence::Impossible(why)),
+        }
+    }
+
+    /// Fails with the reason why no machine would give this hunt crash states.
+    fn in_scope(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Result<Self, String> {
         if let Some(why) = obstacle(args, typed, space) {
             return Err(why.to_owned());
         }

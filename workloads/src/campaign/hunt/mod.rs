@@ -27,7 +27,7 @@ use anyhow::{Context, Result};
 use ordeal_judge::Review;
 use ordeal_judge::search::End;
 use ordeal_model::{Grade, folders, owned, write_whole};
-use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, RunTerms, Settings, fuse_error, workload};
+use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, RunTerms, Settings, workload};
 
 pub(crate) use args::HuntArgs;
 pub(crate) use pods::Pods;
@@ -80,7 +80,7 @@ pub(crate) struct Hunt {
     args: HuntArgs,
     space: Space,
     /// The turns of crash states, or why there are none.
-    crash: Result<crash::Planned, String>,
+    crash: Result<crash::Planned, crash::Absence>,
     /// With `--on kubernetes`, the pods that search instead of this process.
     pods: Option<Pods>,
 }
@@ -323,8 +323,7 @@ impl<'a> RunningHunt<'a> {
             self.journal.keep_turn(turn)?;
         }
         self.journal.turns.tidy();
-        let planned = self.hunt.crash.as_ref().map_err(String::clone);
-        match planned.and_then(|it| fuse_error().map_or(Ok(it), |why| Err(why.to_string()))) {
+        match &self.hunt.crash {
             Ok(planned) => self.crash = Some(planned),
             Err(why) => nemesis::say!("  crash states: skipped ({why})"),
         }

@@ -617,9 +617,35 @@ fn crash_turns_follow_the_flags_or_say_why_there_are_none() {
                     .join(" ");
                 assert!(turn.contains(flag), "{turn}");
             }
-            Err(words) => assert!(hunt.crash.is_err_and(|why| why.contains(words)), "{flags}"),
+            Err(words) => assert!(
+                hunt.crash.is_err_and(|why| why.to_string().contains(words)),
+                "{flags}"
+            ),
         }
     }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn hunt_without_a_budget_needs_its_crash_states_unless_they_are_excluded() {
+    let gap = |flags: &str, reasons: &[ordeal_model::Doubt], is_possible: bool| {
+        let out = tempfile::tempdir().expect("a folder");
+        let mut hunt = hunt(&format!("--system etcd {flags}")).expect(flags);
+        let mut journal = open_journal(out.path());
+        if !is_possible {
+            hunt.crash = Err(crash::Absence::Impossible("no FUSE".to_owned()));
+        } else if hunt.crash.is_ok() {
+            store_turn(&hunt, out.path(), &mut journal, &cluster_turn(reasons));
+        }
+        verdict::Gaps::of(&hunt, &[], &journal.turns, &[], None).durability
+    };
+    let late = [ordeal_model::DoubtKind::OutOfTime.because("late")];
+    assert_eq!(gap("", &[], true), None);
+    assert!(gap("", &late, true).is_some_and(|it| it.contains("were not all checked")));
+    assert!(
+        gap("", &[], false).is_some_and(|it| it.contains("no FUSE") && it.contains("--except power-failure"))
+    );
+    assert_eq!(gap("--except power-failure", &[], true), None);
 }
 
 #[test]

@@ -149,7 +149,7 @@ impl<'a> Summary<'a> {
             .collect();
         let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
         let crash = turns.stage();
-        let gaps = Gaps::of(hunt, past, &items, needed_s);
+        let gaps = Gaps::of(hunt, past, turns, &items, needed_s);
         let (grade, mut sentence) = verdict(past, crash.as_ref(), &gaps, end);
         let verdict = HuntVerdict::from(grade);
         let found = past

@@ -9,10 +9,11 @@ use serde::Serialize;
 
 use crate::campaign::Verdict;
 use crate::campaign::hunt::Hunt;
+use crate::campaign::hunt::crash::Absence;
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::search::schedule::List;
 use crate::campaign::hunt::search::{Item, schedule};
-use crate::campaign::hunt::turns::CrashStage;
+use crate::campaign::hunt::turns::{CrashStage, Turn, Turns};
 
 /// The verdict of a hunt, as `hunt.json` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -42,13 +43,19 @@ pub(crate) struct Gaps {
     /// The classic scenarios that have had no conclusive run, and the remedy.
     pub(crate) classics: Option<String>,
     pub(crate) lacks_failover: bool,
-    /// Why no power failure can reach the store's files, and the remedy.
+    /// Why the store's durability was not tested, and the remedy.
     pub(crate) durability: Option<String>,
 }
 
 impl Gaps {
     /// `needed_s` is the budget that suffices to try everything once.
-    pub(crate) fn of(hunt: &Hunt, past: &[Entry], items: &[Item<'_>], needed_s: Option<f64>) -> Self {
+    pub(crate) fn of(
+        hunt: &Hunt,
+        past: &[Entry],
+        turns: &Turns,
+        items: &[Item<'_>],
+        needed_s: Option<f64>,
+    ) -> Self {
         let missed = Vec::from_iter(items.iter().filter(|it| it.is_classic && !it.is_done));
         let failure = past.iter().rfind(|it| !it.is_conclusive() && !it.is_cut_short());
         let remedy = match (failure, needed_s) {
@@ -65,12 +72,28 @@ impl Gaps {
         Self {
             has_faults: hunt.space.has_faults(),
             durability: (hunt.space.config.untested_durability())
-                .filter(|_| hunt.space.chosen_faults.is_none()),
+                .filter(|_| hunt.space.chosen_faults.is_none())
+                .or_else(|| unchecked_crash_states(hunt, turns)),
             classics: (!missed.is_empty())
                 .then(|| format!("these classic scenarios had no conclusive run: {names}. {remedy}")),
             lacks_failover: (hunt.space.must_fail_over() || past.iter().any(has_waited))
                 && !past.iter().any(has_failed_over),
         }
+    }
+}
+
+/// Why a hunt that has no `--budget` lacks the crash states that a pass requires, and the remedy.
+fn unchecked_crash_states(hunt: &Hunt, turns: &Turns) -> Option<String> {
+    if hunt.args.budget.is_some() || !turns.judged.iter().all(Turn::is_unfinished) {
+        return None;
+    }
+    let remedy = "To pass without them, add --except power-failure";
+    match &hunt.crash {
+        Ok(_) => Some(format!(
+            "the crash states that a pass requires were not all checked; run `workloads crash` with a larger --budget. {remedy}"
+        )),
+        Err(Absence::Impossible(why)) => Some(format!("no crash state was checked, because {why}. {remedy}")),
+        Err(Absence::Excluded(_)) => None,
     }
 }
 
