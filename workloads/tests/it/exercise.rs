@@ -1,4 +1,4 @@
-//! The workload `exercise` on SQLite, where a temporary table stands for data that a restart loses.
+//! The workload `exercise` on SQLite, where a temporary table stands for data that a restart loses, and on small servers.
 
 use std::fs;
 use std::path::Path;
@@ -214,4 +214,159 @@ fn known_request_does_not_excuse_every_sequence_that_has_it() {
     ]);
     let (code, out, errors) = said(&command.output().expect("starts"));
     assert!(code == Some(1) && out.contains("at VIEW"), "{out}{errors}");
+}
+
+/// A server whose nodes share a log of keys in the run's folder. Its last argument is what a node does wrong after a restart: it `skips` the
+/// keys that were written meanwhile, `refuses` writes, or `hangs`.
+const REPLICA: &str = r#"
+import http.server, os, sys, time
+address, data, bug = sys.argv[1:]
+path = os.path.dirname(os.path.dirname(data)) + "/shared.log"
+log = open(path, "ab", buffering=0)
+news = open(path, "rb")
+bug = bug if os.path.exists(data + "/keys") else ""
+own = open(data + "/keys", "a+b", buffering=0)
+own.seek(0)
+keys = set(own.read().split())
+if bug == "skips":
+    news.read()
+if bug == "hangs":
+    time.sleep(1000)
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_PUT(self):
+        if bug == "refuses":
+            return self.reply(500, b"read-only")
+        log.write(self.path.encode().ljust(32))
+        self.do_GET()
+    def do_GET(self):
+        new = news.read()
+        own.write(new)
+        keys.update(new.split())
+        self.reply(200 if self.path == "/" or self.path.encode() in keys else 404, b"1")
+    def reply(self, status, body):
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(body)
+    def log_message(self, *_):
+        pass
+http.server.HTTPServer((address, 8000), Handler).serve_forever()
+"#;
+
+const RUN_REPLICAS: &str = "run --system s.toml --nodes 2 --rate 100 --timeout 20s --seed 1";
+/// The limit grows on a slow machine, with the time that the nodes take to start.
+const SHORT_LIMIT: &str = "--recovery 1s..2s";
+
+fn replicas(dir: &Path, bug: &str) {
+    let file = format!(
+        r#"name = "s"
+        node = {{ program = "python3", command = ["{{program}}", "{{here}}/s.py", "{{address}}", "{{data}}", "{bug}"], port = 8000 }}
+        ready.path = "/"
+        exercise = {{ sequences = 3, settle = "20ms", requests = ["PUT /{{key}}"], dump.requests.keys = "GET /{{key}}" }}
+        scenario.absence.steps = [{{ kill = "n2" }}, {{ await = "write", count = 30 }}, {{ heal = "n2" }}, {{ read = "all" }}, {{ audit = true }}]
+        scenario.endless.steps = [{{ restart = "n2" }}, {{ await = "write", count = 1000000 }}]
+        scenario.reads.steps = [{{ await = "read" }}]
+        scenario.wipes.steps = [{{ fault = "wipe", at = "all" }}]"#
+    );
+    fs::write(dir.join("s.py"), REPLICA).expect("written");
+    fs::write(dir.join("s.toml"), file).expect("written");
+}
+
+fn latest(dir: &Path, file: &str) -> String {
+    fs::read_to_string(dir.join("store/latest").join(file)).expect(file)
+}
+
+#[test]
+fn correct_replicas_pass_a_scenario_that_waits_for_writes() {
+    let dir = folder();
+    let dir = dir.path();
+    replicas(dir, "none");
+    exits(dir, &format!("{RUN_REPLICAS} --scenario absence"), 0);
+    let history = latest(dir, "history.jsonl");
+    assert_eq!(history.matches(r#""scenario":"absence""#).count(), 5);
+    assert_eq!(schema::history(&dir.join("store/latest/history.jsonl")), Ok(()));
+    let plan: serde_json::Value = serde_json::from_str(&latest(dir, "plan.json")).expect("JSON");
+    assert_eq!(plan["steps"][0]["fault"]["name"], "absence");
+}
+
+#[test]
+fn writes_that_a_replica_misses_in_a_scenario_are_found_and_repeated_by_the_script() {
+    let dir = folder();
+    let dir = dir.path();
+    replicas(dir, "skips");
+    let out = exits(
+        dir,
+        &format!("{RUN_REPLICAS} {SHORT_LIMIT} --scenario absence"),
+        1,
+    );
+    assert!(
+        out.contains("Replicas differ") && out.contains("[script absence]"),
+        "{out}"
+    );
+    fs::copy(dir.join("store/latest/script-1.json"), dir.join("script.json")).expect("a script");
+    let out = exits(
+        dir,
+        &format!("{RUN_REPLICAS} {SHORT_LIMIT} --script script.json"),
+        1,
+    );
+    assert!(out.contains("Replicas differ"), "{out}");
+}
+
+#[test]
+fn scenario_that_is_cut_short_is_unknown() {
+    let dir = folder();
+    replicas(dir.path(), "none");
+    let out = exits(
+        dir.path(),
+        &format!("{RUN_REPLICAS} --scenario endless --time-limit 7s"),
+        2,
+    );
+    assert!(
+        out.contains("the load ended") || out.contains("the load has ended"),
+        "{out}"
+    );
+}
+
+#[test]
+fn unfair_or_impossible_scenario_is_refused() {
+    let dir = folder();
+    replicas(dir.path(), "none");
+    for (flags, expected) in [
+        ("absence --except kill", "excludes `kill`"),
+        ("wipes", "disks empty at once"),
+        ("reads", "counts every request as a write"),
+    ] {
+        let mut command = workloads(dir.path());
+        command
+            .current_dir(&dir)
+            .args(format!("{RUN_REPLICAS} --scenario {flags}").split(' '));
+        let (code, _, errors) = said(&command.output().expect("starts"));
+        assert!(code == Some(254) && errors.contains(expected), "{errors}");
+    }
+}
+
+fn assert_stall_has_an_audit_and_a_control(bug: &str, signature: &str) {
+    let dir = folder();
+    let dir = dir.path();
+    replicas(dir, bug);
+    let out = exits(
+        dir,
+        &format!("{RUN_REPLICAS} {SHORT_LIMIT} --nemesis kill-all --ops 1"),
+        1,
+    );
+    assert!(out.contains(signature), "{out}");
+    assert!(latest(dir, "history.jsonl").contains(r#""event":"audit""#));
+    assert_eq!(schema::history(&dir.join("store/latest/history.jsonl")), Ok(()));
+    fs::remove_file(dir.join("store/latest/contrast.json")).expect("a control");
+    let out = exits(dir, "analyze store/latest", 2);
+    assert!(out.contains("no control run"), "{out}");
+}
+
+#[test]
+fn node_that_hangs_at_its_start_fails_an_audit() {
+    assert_stall_has_an_audit_and_a_control("hangs", "Signature: no-recovery at start");
+}
+
+#[test]
+fn request_that_stays_refused_fails_an_audit() {
+    assert_stall_has_an_audit_and_a_control("refuses", "Signature: no-recovery at PUT");
 }

@@ -29,6 +29,15 @@ pub(super) struct Semantics {
     pub(super) named: bool,
 }
 
+/// The text of a request of `[exercise]`. The value of its operation is that text, or a whole [`ordeal_model::Request`].
+fn text_of(value: &Value) -> Option<&str> {
+    let Some(fields) = value.as_map() else {
+        return value.as_str();
+    };
+    let (_, text) = fields.iter().find(|(name, _)| name.as_str() == Some("text"))?;
+    text.as_str()
+}
+
 impl Client {
     /// Sends `invocation` to the node at `address`.
     pub async fn invoke(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
@@ -51,7 +60,9 @@ impl Client {
     }
 
     async fn invoke_at(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
-        if let (Sending::Exercise(exerciser), Some(text)) = (&self.sending, invocation.value.as_str()) {
+        if let Sending::Exercise(exerciser) = &self.sending
+            && let Some(text) = text_of(&invocation.value)
+        {
             // Boxed, so that it does not enlarge the future of every operation.
             return match Box::pin(exerciser.send(self, address, &invocation.key, text)).await {
                 Outcome::Ok { .. } => Outcome::told(Value::Nil),

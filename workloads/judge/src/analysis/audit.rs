@@ -1,9 +1,9 @@
 //! The result of a recovery audit, as the history records it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use ordeal_model::Stall;
-use ordeal_model::reply_status;
+use ordeal_model::{Failing, Stall, reply_status};
 use serde::{Deserialize, Serialize};
 
 /// An audit that has ended. Its requests are the operations of the preceding `lasted_ms`.
@@ -57,6 +57,20 @@ pub enum Reply {
     Unanswered,
 }
 
+impl Audit {
+    /// An audit between faults that required only one request, which has failed.
+    pub fn of_one(failure: FailingRequest, lasted: Duration, limit: Duration) -> Self {
+        Self {
+            is_last: false,
+            lasted_ms: lasted.as_millis() as u64,
+            limit_ms: limit.as_millis() as u64,
+            requests: 1,
+            widths: BTreeMap::new(),
+            failures: vec![failure],
+        }
+    }
+}
+
 impl Reply {
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::Indeterminate | Self::Unanswered)
@@ -64,6 +78,20 @@ impl Reply {
 }
 
 impl FailingRequest {
+    /// What keeps failing at `node` in the workload `exercise`.
+    pub fn of_exercise(node: &str, failing: &Failing, error: &str) -> Self {
+        Self {
+            function: failing.name().to_owned(),
+            writes: !matches!(failing, Failing::Start | Failing::Dump),
+            key: None,
+            node: node.to_owned(),
+            nodes: vec![node.to_owned()],
+            is_served: false,
+            reply: Reply::Failed,
+            error: format!("{error:.1000}"),
+        }
+    }
+
     pub(crate) fn stall(&self) -> Stall {
         Stall {
             function: self.function.clone(),

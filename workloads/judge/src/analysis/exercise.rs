@@ -1,7 +1,16 @@
 //! Reads the requests of the workload `exercise` from a history.
 
 use checker::history::{History, Operation, Outcome};
-use ordeal_model::{Owner, REQUEST, Request, Situation};
+use ordeal_model::{EXERCISE, Owner, REQUEST, Request, Situation};
+
+pub(crate) fn is_exercise(history: &History) -> bool {
+    history.header().model.as_deref() == Some(EXERCISE)
+}
+
+/// The name of a request's template, or else the function of the operation.
+pub(crate) fn name_of(operation: Operation<'_>) -> String {
+    request_of(operation).map_or_else(|| operation.f().to_owned(), |(_, it)| it.name)
+}
 
 pub(crate) fn request_of(operation: Operation<'_>) -> Option<(Owner, Request)> {
     let owner = Owner::of(operation.key().filter(|_| operation.f() == REQUEST)?.as_str()?)?;

@@ -3,30 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use checker::history::{History, Nanos, Outcome};
+use checker::history::{History, Outcome};
 use nemesis::FaultSpec;
 use ordeal_model::Validity;
 use ordeal_model::{
-    Change, DUMP, Difference, Dump, EXERCISE, Failing, IncidentKind, KnownBug, Ledger, Owner, Purpose,
-    Script, Signature, Stall, Stuck, WITNESSES, abridged,
+    Change, DUMP, Difference, Dump, EXERCISE, IncidentKind, KnownBug, Ledger, Owner, Purpose, Script,
+    abridged,
 };
 use serde::{Serialize, Serializer};
 
 use super::incident::Incident;
+use super::recovery::has_failed_audit;
 use crate::Finding;
-use crate::analysis::Conduct;
 use crate::analysis::events::{Entry, Note};
-use crate::analysis::exercise::{request_of, setting};
+use crate::analysis::exercise::{is_exercise, request_of, setting};
 
 /// The maximum number of requests and faults listed in a finding. Also limits how many unanswered requests are
 /// reported.
 const LISTED: usize = 40;
 /// A kind of request counts as ineffective if fewer than one in this many requests of that kind took effect.
 const RARELY: usize = 20;
-
-fn is_exercise(history: &History) -> bool {
-    history.header().model.as_deref() == Some(EXERCISE)
-}
 
 /// The result of comparing a history's dumps, or its crash state. It takes the place of the checker's analysis.
 #[derive(Debug, Clone, Copy)]
@@ -46,38 +42,6 @@ impl Serialize for DumpCheck {
         });
         fields.serialize(serializer)
     }
-}
-
-fn no_recovery(at: Nanos, stuck: &Stuck, is_script: bool) -> Incident {
-    let Stuck { node, fault, .. } = stuck;
-    let (frame, headline) = match &stuck.failing {
-        Failing::Start => ("start", format!("{node} does not start after `{fault}`")),
-        Failing::Dump => (
-            "dump",
-            format!("The data of {node} is unreadable after `{fault}`"),
-        ),
-        Failing::Requests => ("requests", format!("{node} refuses all requests after `{fault}`")),
-        Failing::Request(name) => (name.as_str(), format!("{node} refuses `{name}` after `{fault}`")),
-    };
-    // Leave a startup error out of the signature, because its paths and log lines differ from run to run.
-    let words = if stuck.failing == Failing::Start {
-        ""
-    } else {
-        &stuck.error
-    };
-    let facts = vec![(at, stuck.to_string())];
-    let mut incident = Incident::new(IncidentKind::NoRecovery, headline, stuck.to_string(), facts);
-    incident.signature = Some(
-        Signature::new(IncidentKind::NoRecovery.name())
-            .at(frame)
-            .with_message(words),
-    );
-    // A start is itself part of the fault, and a script repeats a finding that has had its control.
-    incident.stalled_with = (stuck.failing != Failing::Start && !is_script).then(|| Stall {
-        function: frame.to_owned(),
-        error: stuck.error.clone(),
-    });
-    incident.with_stuck([node.as_str()])
 }
 
 pub struct Exercised<'a> {
@@ -140,7 +104,7 @@ impl<'a> Exercised<'a> {
             model: EXERCISE,
             valid: match (
                 self.findings.is_empty(),
-                self.ledger.stuck.is_empty() && self.doubts().is_empty(),
+                !has_failed_audit(self.history) && self.doubts().is_empty(),
             ) {
                 (false, _) => Validity::Invalid,
                 (true, false) => Validity::Unknown,
@@ -152,17 +116,7 @@ impl<'a> Exercised<'a> {
     }
 
     pub fn incidents(&self) -> Vec<Incident> {
-        let is_script = setting(self.history, "script").is_some();
-        let stuck = self
-            .ledger
-            .stuck
-            .iter()
-            .map(|(at, it)| no_recovery(*at, it, is_script));
-        self.findings
-            .iter()
-            .map(|it| self.incident(it))
-            .chain(stuck)
-            .collect()
+        self.findings.iter().map(|it| self.incident(it)).collect()
     }
 
     fn incident(&self, difference: &Difference) -> Incident {
@@ -384,26 +338,4 @@ impl<'a> Exercised<'a> {
         }
         notes
     }
-}
-
-/// The kinds of request whose last responses were all failures. `None` for another workload, and for a
-/// load that did not finish.
-pub(super) fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
-    (is_exercise(history) && Conduct::of(history).cut_short.is_none()).then_some(())?;
-    let mut streaks = BTreeMap::<String, Vec<&str>>::new();
-    for operation in history.operations() {
-        let name = request_of(operation).map_or(operation.f().to_owned(), |(_, it)| it.name);
-        match operation.error() {
-            Some(error) => streaks.entry(name).or_default().push(error),
-            None => drop(streaks.remove(&name)),
-        }
-    }
-    let lasting = streaks
-        .into_iter()
-        .filter(|(_, errors)| errors.len() >= WITNESSES);
-    let stall = |(function, errors): (String, Vec<&str>)| {
-        let error = format!("{:.1000}", errors.last()?);
-        Some(Stall { function, error })
-    };
-    Some(lasting.filter_map(stall).collect())
 }

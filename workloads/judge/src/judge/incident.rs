@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::results::AnomalyRecord;
 use checker::history::{History, Nanos, Operation, Outcome};
-use ordeal_model::{IncidentKind, Signature, Stall};
+use ordeal_model::{IncidentKind, Signature};
 
 use crate::Finding;
 use crate::analysis::operations::mutates;
+use crate::results::AnomalyRecord;
 
 /// A finding, with the details that the report shows.
 #[derive(Debug, Clone)]
@@ -21,8 +21,6 @@ pub struct Incident {
     pub stuck: BTreeSet<String>,
     /// Its signature, if that says more than its kind and its sentence.
     pub signature: Option<Signature>,
-    /// Set for a stall that is a finding only if a control does not have it too.
-    pub(super) stalled_with: Option<Stall>,
     /// The signature and messages that are matched against known bugs. Set for a crash, a failed assertion or a failure
     /// to recover.
     pub(super) identity: Option<Finding>,
@@ -50,13 +48,12 @@ impl Incident {
             facts,
             stuck: BTreeSet::new(),
             signature: None,
-            stalled_with: None,
             identity: None,
         }
     }
 
     /// Converts the incident to a finding that can be matched against known bugs.
-    pub(crate) fn occurrence(&self) -> Finding {
+    pub fn occurrence(&self) -> Finding {
         let signature = || (self.signature.clone()).unwrap_or_else(|| Signature::new(&self.finding.kind));
         self.identity.clone().unwrap_or_else(|| Finding::new(signature()))
     }

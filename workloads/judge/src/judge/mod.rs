@@ -34,7 +34,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::results::Results;
 use anyhow::Result;
 use checker::Analysis;
 use checker::history::History;
@@ -56,6 +55,7 @@ pub use self::self_checks::{FATAL_LOG, failed_check_in, is_about_io};
 use crate::analysis::metadata::RunMetadata;
 use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline};
 use crate::logs;
+use crate::results::Results;
 use crate::{Assessment, Finding};
 
 /// A stored run.
@@ -187,15 +187,16 @@ impl Checked<'_> {
         let stored = (is_old.then(|| <Results>::read(dir).ok()).flatten())
             .filter(|it| it.started == history.header().started);
         let of_exercise = Vec::from_iter(self.exercised.iter().flat_map(Exercised::incidents));
-        let has_stall = of_exercise.iter().any(|it| it.stalled_with.is_some())
-            || recovery::needs_control(history, conduct, &self.coverage);
+        let has_stall = recovery::needs_control(history, conduct, &self.coverage);
+        let is_settled = stored.is_some() || recovery::has_stalls_without_control(history);
         // A new violation decides the run without a control.
         let is_decided = self.metadata.known_bugs.is_empty() && failed_at.is_some();
         let control = match has_controls {
+            _ if is_settled => Some(Contrast::Skipped),
             Some(true) if has_stall && !is_decided => self.contrast(Blamed::Faults, judgement),
-            _ => stored.as_ref().map(|_| Contrast::Skipped),
+            _ => None,
         };
-        let baseline = match has_controls == Some(true) || stored.is_some() {
+        let baseline = match has_controls == Some(true) || is_settled {
             true => Baseline::Control(control.as_ref()),
             false => Baseline::SameRequest,
         };
@@ -284,25 +285,14 @@ pub fn incidents(
     conduct: &Conduct,
     coverage: &Coverage,
     baseline: Baseline<'_>,
-    mut of_exercise: Vec<Incident>,
+    of_exercise: Vec<Incident>,
     quote: impl Fn(&str) -> Option<String>,
 ) -> (Vec<Incident>, Option<Doubt>) {
     // A node that the tracer has killed stays down, so the system need not recover.
-    let (stalls, mut doubt) = match conduct.trapped.is_empty() {
+    let (stalls, doubt) = match conduct.trapped.is_empty() {
         true => recovery::check(history, conduct, coverage, baseline),
         false => Default::default(),
     };
-    of_exercise.retain(|it| {
-        let Some(why) = it
-            .stalled_with
-            .as_ref()
-            .and_then(|stall| baseline.why_not_a_bug(stall))
-        else {
-            return true;
-        };
-        doubt.get_or_insert(DoubtKind::Unrecovered.because(format!("{}. {why}", it.finding.sentence)));
-        false
-    });
     let crashes = conduct.died_by_themselves();
     let all = self_checks::failed_assertions(history, conduct)
         .chain(contradictions::two_leaders(history))

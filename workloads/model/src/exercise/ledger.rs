@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use super::dump::{Change, Dump, Features, MISSING, add_features};
 use super::keys::{Owner, keys_in, round_prefix, without_keys};
-use super::script::{Purpose, Request, Round};
+use super::script::{Purpose, Request, Round, is_scenario};
 use super::witness::Stuck;
 
 /// An event of a history besides requests and dumps.
@@ -28,6 +28,7 @@ pub enum Mark {
     },
     /// The latest dumps have settled.
     Compare(Comparison),
+    /// Only in stored runs.
     Stuck(Stuck),
 }
 
@@ -85,8 +86,6 @@ impl Difference {
 pub struct Ledger {
     pub rounds: Vec<Round>,
     pub differences: Vec<Difference>,
-    /// Everything that failed to recover from a fault, each with the time at which the failure was established.
-    pub stuck: Vec<(Nanos, Stuck)>,
     /// The changes that controls have shown, by their fields.
     pub unstable: BTreeMap<String, Change>,
     /// The labels of the faults across which the effect of some request was compared. `None` stands for no fault.
@@ -111,6 +110,11 @@ pub struct Ledger {
     excluded: BTreeSet<Option<usize>>,
     /// Whether a request of this round may still take effect.
     has_pending: bool,
+    /// The sequences that have had requests since the `expected` dump.
+    written: BTreeSet<Owner>,
+    /// Whether some round has had a scenario. Its load leaves keys whose state is unknown, and a field without a key may
+    /// depend on those.
+    has_had_scenario: bool,
 }
 
 impl Ledger {
@@ -121,8 +125,16 @@ impl Ledger {
             self.unreliable.insert(owner);
             self.excluded.extend([Some(owner.sequence), None]);
         }
+        self.written.insert(owner);
         if self.is_probe(owner.sequence) {
             return;
+        }
+        // Under a fault, even a request that was refused may take effect, or do so on some nodes only.
+        let is_under_faults =
+            |round: &Round| owner.sequence < round.sequences.len() && round.has_scenario_at(request.after);
+        if outcome == Outcome::Fail && self.rounds.last().is_some_and(is_under_faults) {
+            self.unreliable.insert(owner);
+            self.excluded.insert(Some(owner.sequence));
         }
         match self
             .rounds
@@ -176,11 +188,11 @@ impl Ledger {
                     sequences: vec![Vec::new(); (*sequences).min(1 << 20)],
                 });
                 self.started = at;
+                self.has_had_scenario |= faults.iter().any(is_scenario);
                 self.excluded = BTreeSet::from_iter(std::mem::take(&mut self.has_pending).then_some(None));
             }
             Mark::Compare(comparison) if !self.rounds.is_empty() => self.compare(comparison, at),
-            Mark::Compare(_) => {}
-            Mark::Stuck(stuck) => self.stuck.push((at, stuck.clone())),
+            Mark::Compare(_) | Mark::Stuck(_) => {}
         }
         self.since.clear();
     }
@@ -189,6 +201,7 @@ impl Ledger {
         let (round, (found, _)) = (self.rounds.len() - 1, self.assess(comparison));
         if comparison.follows_requests {
             self.expected = self.latest.get(&comparison.writer).cloned().unwrap_or_default();
+            self.written.clear();
         }
         let mut owners = self
             .expected
@@ -204,10 +217,12 @@ impl Ledger {
                 .map(|(path, it)| (without_keys(path), without_keys(&it.to_string())))
                 .collect();
         }
-        if self
-            .affected(&self.expected)
-            .any(|it| !self.excluded.contains(&it) && !it.is_some_and(|it| self.is_probe(it)))
-        {
+        let counts = |sequence: Option<usize>| match sequence {
+            _ if self.excluded.contains(&sequence) => false,
+            Some(sequence) => !self.is_probe(sequence),
+            None => !self.has_had_scenario,
+        };
+        if self.affected(&self.expected).any(counts) {
             let fault = self.rounds[round].faults.get(comparison.after.wrapping_sub(1));
             self.compared.insert(
                 fault
@@ -339,6 +354,9 @@ impl Ledger {
                 if owner.is_some_and(|it| !self.is_compared(it)) || self.excluded.contains(&sequence) {
                     continue;
                 }
+                if self.may_differ(owner, comparison) {
+                    continue;
+                }
                 let first_node = first_nodes.entry((group, change.field()));
                 if matches!(&first_node, Entry::Occupied(it) if *it.get() != place) {
                     continue;
@@ -370,6 +388,15 @@ impl Ledger {
             found.retain(|_, it| it.has_key());
         }
         (found.into_values().collect(), behind)
+    }
+
+    /// Whether requests may explain a difference in the keys of `owner`, or else in a field without a key.
+    fn may_differ(&self, owner: Option<Owner>, comparison: &Comparison) -> bool {
+        let uses_earlier_dump = !comparison.follows_requests;
+        match owner {
+            Some(owner) => uses_earlier_dump && self.written.contains(&owner),
+            None => self.has_had_scenario || uses_earlier_dump && !self.written.is_empty(),
+        }
     }
 
     /// Whether the keys of `owner` are compared. The keys of markers and probes never are. Keys from earlier rounds are

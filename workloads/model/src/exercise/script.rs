@@ -34,7 +34,7 @@ pub struct Request {
     /// The name of its template.
     pub name: String,
     pub text: String,
-    /// How many of the round's faults precede it.
+    /// How many of the round's faults precede it. If the last of them is a scenario, it is sent during that.
     #[serde(default)]
     pub after: usize,
     #[serde(skip)]
@@ -119,7 +119,21 @@ impl Case {
     }
 }
 
+pub fn is_scenario(fault: &FaultSpec) -> bool {
+    fault.script().is_some()
+}
+
 impl Round {
+    /// Whether the last of its first `after` faults is a scenario.
+    pub fn has_scenario_at(&self, after: usize) -> bool {
+        self.faults.get(after.wrapping_sub(1)).is_some_and(is_scenario)
+    }
+
+    pub fn remove_faults(&mut self) {
+        self.faults.clear();
+        self.sequences.iter_mut().flatten().for_each(|it| it.after = 0);
+    }
+
     /// Its requests and faults in order, for a report. `prefix` gives that of a sequence's keys.
     pub fn lines(&self, prefix: impl Fn(usize) -> String) -> Vec<String> {
         let mut lines = Vec::new();

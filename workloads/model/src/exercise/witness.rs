@@ -4,7 +4,6 @@
 //! request being accepted. A *probe* repeats a witness on new keys, to test whether the request still works.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use checker::history::Outcome;
 use serde::{Deserialize, Serialize};
@@ -19,6 +18,9 @@ pub const WITNESSES: usize = 3;
 const ENOUGH: usize = 2;
 /// The maximum size of `Record::texts` and of `Record::errors`.
 const REMEMBERED: usize = 1000;
+
+/// The name of [`Failing::Start`].
+pub const START: &str = "start";
 
 /// The result of sending a request.
 #[derive(Debug)]
@@ -52,35 +54,25 @@ pub enum Failing {
     Request(String),
 }
 
-/// Something that worked before a fault, and did not work again within the recovery limit.
+impl Failing {
+    /// Its name in an audit and in a signature.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Start => START,
+            Self::Dump => super::DUMP,
+            Self::Requests => "requests",
+            Self::Request(name) => name,
+        }
+    }
+}
+
+/// How releases up to 0.8.0 recorded a failed audit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Stuck {
     pub node: String,
     pub failing: Failing,
-    /// The label of the fault.
-    pub fault: String,
     pub error: String,
-    /// How long the failure lasted, which is recorded as the recovery limit because the wait ends there.
     pub lasted_ms: u64,
-}
-
-impl fmt::Display for Stuck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            node, fault, error, ..
-        } = self;
-        match &self.failing {
-            Failing::Start => write!(f, "{node} has not become ready")?,
-            Failing::Dump => write!(f, "{node} had a readable dump, but every dump has failed")?,
-            Failing::Requests => write!(f, "{node} accepted requests, but has refused them all")?,
-            Failing::Request(name) => write!(f, "{node} accepted `{name}`, but has kept refusing it")?,
-        }
-        write!(
-            f,
-            " for {} s since `{fault}`: {error}",
-            self.lasted_ms as f64 / 1000.0
-        )
-    }
 }
 
 /// A request that the store used to accept, but no longer does.
@@ -216,8 +208,13 @@ impl Witnesses {
         self.of(Scope::Keys).any(|(known, _)| known == name)
     }
 
+    /// The number of distinct request names in `scope` that must still be shown to work again.
+    pub fn unconfirmed(&self, scope: Scope) -> usize {
+        self.of(scope).filter(|(_, it)| it.unconfirmed.is_some()).count()
+    }
+
     pub fn has_unconfirmed(&self, scope: Scope) -> bool {
-        self.of(scope).any(|(_, it)| it.unconfirmed.is_some())
+        self.unconfirmed(scope) > 0
     }
 
     /// Returns the probes to send: one witness for each unconfirmed request of `scope`. For `Scope::Store`, every

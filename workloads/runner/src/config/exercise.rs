@@ -1,4 +1,4 @@
-//! The settings of the workload `exercise`, whose faults are steps between two dumps of an idle store.
+//! The settings of the workload `exercise`, whose faults and scenarios come between two dumps of an idle store.
 
 use anyhow::{Result, ensure};
 use nemesis::fault::MembershipChange;
@@ -74,6 +74,7 @@ impl super::Settings {
             "the exercise workload draws its own requests: remove --weights, --reserve and --phases"
         );
         let faults = match (&self.script, &self.plan) {
+            (Some(_), _) if self.is_stall_control => Vec::new(),
             (Some(path), _) => Script::read(path)?.faults().cloned().collect(),
             (None, Some(_)) => self.families.concat(),
             (None, None) => Vec::from_iter(
@@ -87,12 +88,20 @@ impl super::Settings {
         self.left_out
             .retain(|it| !it.fault().is_some_and(|name| name.ends_with(" leader")));
         for fault in faults {
-            let is_step = ["kill", "restart", "stop", "power-failure", "upgrade", "action"]
-                .contains(&fault.kind.name());
+            let is_step = [
+                "kill",
+                "restart",
+                "stop",
+                "power-failure",
+                "upgrade",
+                "action",
+                "script",
+            ]
+            .contains(&fault.kind.name());
             ensure!(
                 fault.trigger.is_none() && (is_step || rebuilds(&fault) && self.nodes > 1),
                 "the exercise workload cannot use `{fault}`: it compares an idle store across kill, stop, \
-                 power-failure, upgrade, an action, or the wipe of a replica"
+                 power-failure, upgrade, an action, the wipe of a replica, or a scenario"
             );
             if !self.families.concat().contains(&fault) {
                 self.families.push(vec![fault]);

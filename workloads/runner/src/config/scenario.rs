@@ -5,6 +5,7 @@ use nemesis::fault::HoldPoint;
 use nemesis::fault::script::{Condition, Point, Step, Verb};
 use nemesis::{FaultKind, FaultSpec, Target};
 use ordeal_cluster::ClusterSpec;
+use ordeal_model::AnyWorkload;
 use ordeal_model::scenario::place;
 
 use super::scope::refusal;
@@ -83,7 +84,19 @@ fn obstacle(
     let needs_leader = targets.any(Target::needs_leader)
         || *verb == Verb::Await(Condition::Leader)
         || fault.is_some_and(FaultSpec::needs_leader);
+    let is_exercise = config.workload == AnyWorkload::Exercise;
+    let clears = config
+        .system
+        .exercise
+        .as_ref()
+        .is_some_and(|it| !it.clear.is_empty());
     let why = match verb {
+        Verb::Await(Condition::Read) if is_exercise => {
+            "the exercise workload counts every request as a write; use `await = \"write\"`"
+        }
+        Verb::Audit(true) if is_exercise && clears => {
+            "the scenario's load may fill a store that needs `clear` of [exercise]; remove the step"
+        }
         _ if needs_leader && !options.optional && !config.knows_leader() => {
             "the system file does not say how to find the leader; add [leader]"
         }

@@ -61,7 +61,7 @@ impl Schedule {
     /// When the load is over before any fault could take effect.
     pub fn of(config: &Settings) -> Result<Self> {
         let limit = config.fault_limit();
-        // That workload injects its faults between its rounds.
+        // The rounds of that workload say when each fault begins.
         let is_exercise = config.workload == ordeal_model::AnyWorkload::Exercise;
         if let Some((_, plan)) = config.plan.as_ref().filter(|_| !is_exercise) {
             return Ok(Self::replaying(plan, limit));

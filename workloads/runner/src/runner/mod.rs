@@ -222,7 +222,7 @@ impl Run<'_> {
         }
         let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
         let over = match self.config.workload {
-            AnyWorkload::Exercise => self.exercise(&workers, &recording).await?,
+            AnyWorkload::Exercise => self.exercise(&workers, &recording, startup).await?,
             _ => {
                 self.load_and_read(&mut workers, &recording, signals, startup)
                     .await?

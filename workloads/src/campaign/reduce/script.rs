@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use nemesis::FaultSpec;
 use ordeal_judge::{EXPLAINED, Rate, Recurrence, Required};
-use ordeal_model::{REDUCED_SCRIPT, Script, assignments, minimize, write_whole};
+use ordeal_model::{REDUCED_SCRIPT, Script, assignments, is_scenario, minimize, write_whole};
 use ordeal_runner::Settings;
 
 use super::{RESULT, Reduced, Size, update_reports};
@@ -125,7 +125,8 @@ pub(super) fn reduce(
             .extend(assignments(&recipe.params).map(|it| format!("[with {it}]")));
         finding.evidence.extend(lines.take(LISTED));
         // A part that was tried once is needed only if the script fails every time.
-        if complete && is_proved && rate.failed == tries {
+        // No run has shown which faults of a scenario are needed.
+        if complete && is_proved && rate.failed == tries && !script.faults().any(is_scenario) {
             let labels = Vec::from_iter(script.faults().map(FaultSpec::label));
             finding.signature = finding.signature.needing(labels.iter().map(String::as_str));
         }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use checker::history::{History, Nanos, Outcome};
-use ordeal_model::{Contrast, Doubt, DoubtKind, IncidentKind, Stall, is_rejection};
+use ordeal_model::{Contrast, Doubt, DoubtKind, IncidentKind, Mark, Stall, WITNESSES, is_rejection};
 
 use self::outage::{Extent, Outage};
 use super::incident::Incident;
@@ -20,12 +20,13 @@ use crate::analysis::NEEDS_REPAIR;
 use crate::analysis::audit::{Audit, FailingRequest, error_kind};
 use crate::analysis::coverage::Coverage;
 use crate::analysis::events::{Entry, Note};
+use crate::analysis::exercise::{is_exercise, name_of};
 use crate::analysis::faults::FaultRecord;
 use crate::analysis::numbers::seconds;
 use crate::analysis::rule::unfinished_work;
 use crate::analysis::summary::Conduct;
 
-pub(crate) use stored::keep_stored_recovery;
+pub(crate) use stored::{has_stalls_without_control, keep_stored_recovery};
 
 /// Fewer failures in a row than this may be chance.
 pub const FEWEST_FAILURES: u32 = 3;
@@ -84,33 +85,23 @@ pub(super) fn check(
     coverage: &Coverage,
     baseline: Baseline<'_>,
 ) -> (Vec<Incident>, Option<Doubt>) {
-    let excuse = excuse(conduct, coverage);
-    let (mut incidents, mut why) = match unresponsive(history) {
-        Some((incident, 0)) => (vec![incident], None),
+    let (mut incidents, doubt) = match unresponsive(history) {
         Some((incident, starved_ms)) => {
-            let (failure, starved) = (incident.finding.sentence, seconds(starved_ms));
-            (
-                Vec::new(),
-                Some(format!(
-                    "{failure}, but this machine was overloaded for {starved} of that time"
-                )),
-            )
+            let excuse = excuse(history, conduct, coverage, Nanos(u64::MAX));
+            let failure = &incident.finding.sentence;
+            match (starved_ms, excuse) {
+                (0, None) => (vec![incident], None),
+                (0, Some(excuse)) => (Vec::new(), Some(excused(failure, excuse))),
+                _ => {
+                    let starved = seconds(starved_ms);
+                    let why =
+                        format!("{failure}, but this machine was overloaded for {starved} of that time");
+                    (Vec::new(), Some(doubt_kind(excuse).because(why)))
+                }
+            }
         }
-        // A store that may stay stalled gets no control.
-        None if excuse.is_some() => {
-            failed_audits(history, conduct, Baseline::Control(Some(&Contrast::Skipped)))
-        }
-        None => failed_audits(history, conduct, baseline),
+        None => failed_audits(history, conduct, coverage, baseline),
     };
-    if let Some(excuse) = excuse
-        && !incidents.is_empty()
-    {
-        why = Some(format!(
-            "{}; that is no finding, because {excuse}",
-            incidents[0].finding.sentence
-        ));
-        incidents.clear();
-    }
     for incident in &mut incidents {
         incident
             .stuck
@@ -119,27 +110,65 @@ pub(super) fn check(
                 _ => None,
             }));
     }
-    let kind = excuse.map_or(DoubtKind::Unrecovered, |_| DoubtKind::UnrecoveredWithExcuse);
-    (incidents, why.map(|why| kind.because(why)))
+    (incidents, doubt)
+}
+
+fn doubt_kind(excuse: Option<&str>) -> DoubtKind {
+    excuse.map_or(DoubtKind::Unrecovered, |_| DoubtKind::UnrecoveredWithExcuse)
+}
+
+fn excused(failure: &str, excuse: &str) -> Doubt {
+    DoubtKind::UnrecoveredWithExcuse.because(format!("{failure}; that is no finding, because {excuse}"))
 }
 
 /// Whether a control would decide if a failed audit is a finding.
 pub(crate) fn needs_control(history: &History, conduct: &Conduct, coverage: &Coverage) -> bool {
-    let is_open = |outages: Vec<Outage<'_>>| outages.iter().any(|it| it.why_not_stalled().is_none());
-    excuse(conduct, coverage).is_none() && with_outages(history, conduct, is_open)
+    let is_open = |it: &Outage<'_>| {
+        it.why_not_stalled().is_none() && excuse(history, conduct, coverage, it.end()).is_none()
+    };
+    with_outages(history, conduct, |outages| outages.iter().any(is_open))
+}
+
+pub(super) fn has_failed_audit(history: &History) -> bool {
+    audits(history).any(|(_, it)| !it.failures.is_empty())
 }
 
 /// What a control did not recover from. `None` if it ended before it could tell.
 pub fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
     let Some((_, audit)) = audits(history).find(|(_, it)| it.is_last) else {
-        return super::exercise::lasting_errors(history);
+        return lasting_errors_of_exercise(history);
     };
     let requests = audit.failures.iter().map(FailingRequest::stall);
     Some(requests.chain(unfinished_work(history)).collect())
 }
 
-/// Why the system is allowed to stay stalled.
-fn excuse(conduct: &Conduct, coverage: &Coverage) -> Option<&'static str> {
+/// The kinds of request whose last responses were all failures. `None` for another workload, and for a
+/// load that did not finish.
+fn lasting_errors_of_exercise(history: &History) -> Option<Vec<Stall>> {
+    (is_exercise(history) && Conduct::of(history).cut_short.is_none()).then_some(())?;
+    let mut streaks = BTreeMap::<String, Vec<&str>>::new();
+    for operation in history.operations() {
+        let name = name_of(operation);
+        match operation.error() {
+            Some(error) => streaks.entry(name).or_default().push(error),
+            None => drop(streaks.remove(&name)),
+        }
+    }
+    let lasting = streaks
+        .into_iter()
+        .filter(|(_, errors)| errors.len() >= WITNESSES);
+    let stall = |(function, errors): (String, Vec<&str>)| {
+        let error = format!("{:.1000}", errors.last()?);
+        Some(Stall { function, error })
+    };
+    Some(lasting.filter_map(stall).collect())
+}
+
+/// Why the system is allowed to be stalled at `time`. A later fault is no excuse.
+fn excuse(history: &History, conduct: &Conduct, coverage: &Coverage, time: Nanos) -> Option<&'static str> {
+    if stored::has_stalls_of_exercise(history) {
+        return None;
+    }
     // After a full disk, room and a restart are all the repair that a store may need.
     let is_repaired = |fault: &FaultRecord| {
         // The end of a kill restarts its nodes, even those that had already exited.
@@ -150,7 +179,10 @@ fn excuse(conduct: &Conduct, coverage: &Coverage) -> Option<&'static str> {
         fault.plain_family() == "disk-full" && has_restarted
     };
     let needs_repair = |fault: &FaultRecord| {
-        fault.applied && NEEDS_REPAIR.contains(&fault.plain_family()) && !is_repaired(fault)
+        fault.applied
+            && fault.from_ns <= time.0
+            && NEEDS_REPAIR.contains(&fault.plain_family())
+            && !is_repaired(fault)
     };
     if conduct.faults.iter().any(needs_repair) {
         Some("a store may wait for repair after a fault of its disk")
@@ -159,8 +191,12 @@ fn excuse(conduct: &Conduct, coverage: &Coverage) -> Option<&'static str> {
     } else if !conduct.crashes.is_empty() || !conduct.suspect.is_empty() {
         Some("a node had exited")
     } else {
-        coverage
-            .measured
+        let next_measured = notes(history).find_map(|(at, note)| match note {
+            Note::Measured(measured) if at >= time => Some(measured),
+            _ => None,
+        });
+        next_measured
+            .or(coverage.measured)
             .is_some_and(|it| it.no_recovery_promised)
             .then_some("`no_recovery` of [scope] covers one of the faults")
     }
@@ -187,32 +223,41 @@ fn with_outages<T>(history: &History, conduct: &Conduct, examine: impl FnOnce(Ve
 fn failed_audits(
     history: &History,
     conduct: &Conduct,
+    coverage: &Coverage,
     baseline: Baseline<'_>,
-) -> (Vec<Incident>, Option<String>) {
+) -> (Vec<Incident>, Option<Doubt>) {
     with_outages(history, conduct, |outages| {
-        let (mut incidents, mut doubt) = (Vec::new(), None);
+        let mut incidents = Vec::new();
+        let mut doubt = None;
+        let mut excused_stall = None;
         let (mut seen, mut down) = (BTreeSet::new(), BTreeSet::new());
         for outage in &outages {
             let failure = outage.failure;
             if down.contains(&failure.node) || !seen.insert((&failure.function, error_kind(&failure.error))) {
                 continue;
             }
-            if let Some(advice) = outage
-                .why_not_stalled()
-                .or_else(|| outage.why_not_a_bug(baseline))
-            {
-                doubt.get_or_insert(format!("{}. {advice}", outage.observation()));
+            let excuse = excuse(history, conduct, coverage, outage.end());
+            let mut advice = outage.why_not_stalled();
+            // A store that may stay stalled gets no control.
+            if advice.is_none() && excuse.is_none() {
+                advice = outage.why_not_a_bug(baseline);
+            }
+            if let Some(advice) = advice {
+                doubt
+                    .get_or_insert(doubt_kind(excuse).because(format!("{}. {advice}", outage.observation())));
+                continue;
+            }
+            let incident = outage.incident();
+            if let Some(excuse) = excuse {
+                excused_stall.get_or_insert(excused(&incident.finding.sentence, excuse));
             } else {
-                incidents.push(outage.incident());
-                down.extend(
-                    failure
-                        .nodes
-                        .iter()
-                        .filter(|_| outage.extent == Extent::Everything),
-                );
+                incidents.push(incident);
+            }
+            if outage.extent == Extent::Everything {
+                down.extend(&failure.nodes);
             }
         }
-        (incidents, doubt)
+        (incidents, excused_stall.or(doubt))
     })
 }
 
@@ -260,6 +305,7 @@ fn first_fault(conduct: &Conduct) -> Nanos {
 fn audits(history: &History) -> impl Iterator<Item = (Nanos, Audit)> {
     notes(history).filter_map(|(at, note)| match note {
         Note::Audit(audit) => Some((at, audit)),
+        Note::Exercise(Mark::Stuck(stuck)) => Some((at, stored::audit_of(&stuck))),
         _ => None,
     })
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
-use ordeal_model::{IncidentKind, Signature};
+use ordeal_model::{IncidentKind, REQUEST, START, Signature};
 
 use super::{Baseline, FEWEST_FAILURES, first_fault, starved_ms};
 use crate::Finding;
 use crate::analysis::audit::{Audit, FailingRequest, Reply, error_kind};
+use crate::analysis::exercise::{is_exercise, name_of};
 use crate::analysis::numbers::seconds;
 use crate::analysis::operations::has_result;
 use crate::analysis::summary::Conduct;
@@ -38,6 +39,12 @@ fn end_of(operation: Operation<'_>) -> Nanos {
     operation.completed_at().unwrap_or(operation.invoked_at())
 }
 
+/// Whether the rounds of the workload `exercise` have found the failure. Its function is then the name of a
+/// [`Failing`](ordeal_model::Failing), which says all that is known of its extent.
+fn is_of_round(history: &History, failure: &FailingRequest) -> bool {
+    is_exercise(history) && failure.function != REQUEST
+}
+
 impl<'a> Outage<'a> {
     pub(super) fn of(
         history: &'a History,
@@ -52,7 +59,11 @@ impl<'a> Outage<'a> {
         let is_at_node = |it: &Operation<'_>| {
             it.invoked_at() < *end && failure.nodes.iter().any(|node| node == node_of(*it))
         };
-        let is_alike = |it: &Operation<'_>| it.f() == failure.function && is_write(*it) == failure.writes;
+        let is_of_round = is_of_round(history, failure);
+        let is_alike = |it: &Operation<'_>| match is_of_round {
+            true => name_of(*it) == failure.function,
+            false => it.f() == failure.function && is_write(*it) == failure.writes,
+        };
         let is_ok = |it: &Operation<'_>| it.outcome() == Outcome::Ok;
         let has_error = |it: &Operation<'_>| it.error().is_some_and(|it| error_kind(it) == kind);
         let mut all = Vec::from_iter(history.operations().filter(is_at_node));
@@ -65,7 +76,9 @@ impl<'a> Outage<'a> {
             .clone()
             .find(|it| is_alike(it) && has_error(it))
             .map_or(began, |it| end_of(*it));
-        let extent = if !all.iter().any(|it| it.invoked_at() > began && has_result(*it)) {
+        let extent = if is_of_round {
+            Extent::Function
+        } else if !all.iter().any(|it| it.invoked_at() > began && has_result(*it)) {
             Extent::Everything
         } else if calm
             .clone()
@@ -107,6 +120,16 @@ impl<'a> Outage<'a> {
     pub(super) fn before_any_fault(&self) -> Option<(Nanos, Nanos)> {
         let established = end_of(*self.failed.get(FEWEST_FAILURES as usize - 1)?);
         (established < first_fault(self.conduct)).then_some((end_of(self.worked?), end_of(self.failed[0])))
+    }
+
+    /// When its audit ended.
+    pub(super) fn end(&self) -> Nanos {
+        self.span.1
+    }
+
+    /// Whether a node does not become ready.
+    fn is_of_start(&self) -> bool {
+        is_of_round(self.history, self.failure) && self.failure.function == START
     }
 
     fn function(&self) -> &str {
@@ -180,6 +203,12 @@ impl<'a> Outage<'a> {
     }
 
     fn headline(&self) -> String {
+        if self.is_of_start() {
+            return format!(
+                "{} does not start after the faults were healed",
+                self.failure.node
+            );
+        }
         let nodes = self.failure.is_served.then(|| self.failure.nodes.join(", "));
         let place = nodes.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
         let subject = match self.extent {
@@ -225,6 +254,8 @@ impl<'a> Outage<'a> {
         let identity = match self.extent {
             // The errors of a store that is down vary from run to run, and say little about the bug.
             Extent::Everything => Finding::new(Signature::new(IncidentKind::NoRecovery.name())),
+            // So do the paths and log lines in the error of a start.
+            _ if self.is_of_start() => Finding::new(Signature::of_stall(START, false, "")),
             extent => Finding {
                 messages: vec![failure.error.clone()],
                 ..Finding::new(Signature::of_stall(

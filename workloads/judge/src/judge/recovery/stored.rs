@@ -1,13 +1,45 @@
-//! Keeps the recovery verdicts of runs that 0.6.0 or an older release stored.
+//! Keeps the recovery verdicts of runs that older releases stored.
 //!
-//! Those runs have no control, and the oldest have no audit, so their `results.json` says which stalls are findings.
+//! Runs of 0.6.0 or older have no control, and the oldest have no audit, so their `results.json` says which stalls are
+//! findings. Up to 0.7.0, the workload `exercise` recorded a stall as a [`Stuck`], and only if it had no excuse.
 
-use crate::results::Results;
-use checker::history::Nanos;
-use ordeal_model::{Doubt, DoubtKind, IncidentKind};
+use std::time::Duration;
 
+use checker::history::{History, Nanos};
+use ordeal_model::{Doubt, DoubtKind, Failing, IncidentKind, Mark, Stuck};
+
+use super::{HAS_CONTROLS, notes};
 use crate::Finding;
+use crate::analysis::audit::{Audit, FailingRequest};
+use crate::analysis::events::Note;
+use crate::analysis::exercise::{is_exercise, setting};
 use crate::judge::incident::Incident;
+use crate::results::Results;
+
+fn stalls_of_exercise(history: &History) -> impl Iterator<Item = Stuck> {
+    notes(history).filter_map(|(_, note)| match note {
+        Note::Exercise(Mark::Stuck(stuck)) => Some(stuck),
+        _ => None,
+    })
+}
+
+pub(super) fn has_stalls_of_exercise(history: &History) -> bool {
+    is_exercise(history) && stalls_of_exercise(history).next().is_some()
+}
+
+/// Whether the release that recorded the stalls of `exercise` ran no control for them.
+pub(crate) fn has_stalls_without_control(history: &History) -> bool {
+    has_stalls_of_exercise(history)
+        && (!history.header().other.contains_key(HAS_CONTROLS)
+            || setting(history, "script").is_some()
+            || stalls_of_exercise(history).all(|it| it.failing == Failing::Start))
+}
+
+pub(super) fn audit_of(stuck: &Stuck) -> Audit {
+    let failure = FailingRequest::of_exercise(&stuck.node, &stuck.failing, &stuck.error);
+    // The wait ended at the limit, so the limit itself would let any pause of the machine undo the finding.
+    Audit::of_one(failure, Duration::from_millis(stuck.lasted_ms), Duration::ZERO)
+}
 
 /// Limits the stalls among `incidents` to those that `stored` has, and takes its doubt.
 pub(crate) fn keep_stored_recovery(

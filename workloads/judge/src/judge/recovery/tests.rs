@@ -282,3 +282,41 @@ fn key_that_stays_refused_gets_a_note() {
     );
     assert_eq!(note("buy p1"), None);
 }
+
+#[test]
+fn wipe_excuses_only_the_stalls_after_it() {
+    let fault = json!({"fault": "wipe", "target": "one"});
+    let wipe = json!({"event": "applied", "id": 2, "fault": fault, "description": "", "effect": {}, "seen": [], "bit": true, "over": true});
+    let wiped_at = |at| after_kill(&[failed_audit("failed", "503"), (at, wipe.clone())], &[]);
+    assert_eq!(wiped_at(5), "doubt");
+    assert_eq!(wiped_at(80), "No recovery of n2 after the faults were healed");
+}
+
+#[test]
+fn stored_stalls_of_exercise_keep_their_signatures() {
+    for (failing, signature, has_had_control) in [
+        (json!("start"), "no-recovery at start", false),
+        (json!("dump"), "no-recovery at dump: disk is read only", true),
+        (
+            json!("requests"),
+            "no-recovery at requests: disk is read only",
+            true,
+        ),
+        (
+            json!({"request": "SET"}),
+            "no-recovery at SET: disk is read only",
+            true,
+        ),
+    ] {
+        let stuck = json!({
+            "event": "exercise", "step": "stuck", "node": "n1", "failing": failing, "fault": "kill",
+            "error": "disk is read-only", "lasted_ms": 60_000,
+        });
+        let starved = json!({"event": "starved", "lasted_ms": 2_000});
+        let header = json!({"model": "exercise", "controls": true});
+        let history = history(&header, vec![nemesis(30, &starved), nemesis(70, &stuck)]);
+        let found = verdict(&history).0.remove(0).occurrence();
+        assert_eq!(String::from(found.signature), signature);
+        assert_eq!(has_stalls_without_control(&history), !has_had_control);
+    }
+}

@@ -1,7 +1,8 @@
 //! Runs the faults of a run, and records them.
 //!
 //! The `interpreter` takes steps. A scenario is a list of them, and these modules produce them: `turns`, `triggers` and
-//! `actions` from a schedule or a plan, `storm` from its rounds, and `hold` from a point and its `situation`.
+//! `actions` from a schedule or a plan, `storm` from its rounds, `hold` from a point and its `situation`, and `rounds`
+//! from the workload `exercise`.
 
 mod actions;
 mod background;
@@ -10,6 +11,7 @@ pub(super) mod events;
 mod hold;
 mod interpreter;
 mod recovery;
+pub(super) mod rounds;
 mod situation;
 mod storm;
 mod triggers;

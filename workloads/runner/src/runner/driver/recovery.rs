@@ -9,7 +9,7 @@ use nemesis::{FaultKind, NodeState};
 use ordeal_judge::{NEEDS_REPAIR, Note};
 use ordeal_model::fault_kind;
 
-use super::{Driver, TICK};
+use super::{Context, Driver, TICK};
 use crate::config::{killed, storm};
 use crate::runner::policy::audit::{Obstacle, Occasion, Progress};
 
@@ -26,6 +26,17 @@ pub(super) const SILENCE: Duration = Duration::from_secs(3);
 
 pub(super) fn nanos(at: Duration) -> Nanos {
     Nanos(at.as_nanos() as u64)
+}
+
+/// Records the nodes that a signal from outside has suspended, which explains a failed audit.
+pub(super) fn record_suspended_nodes(run: &Context<'_>) {
+    let status = tokio::task::block_in_place(|| run.nemesis.lock().status());
+    for (node, state) in status.into_iter().flat_map(|it| it.nodes) {
+        if state == NodeState::Paused {
+            let node = node.to_string();
+            Note::Suspended { node }.record(&run.recorder, "suspended");
+        }
+    }
 }
 
 impl Driver<'_> {
@@ -185,10 +196,7 @@ impl Driver<'_> {
     }
 
     fn audit_progress(&self) -> Progress {
-        self.run
-            .steering
-            .auditor()
-            .progress(self.pacing.recovery_limit() + self.pacing.margin)
+        self.run.steering.auditor().progress(self.pacing.patience())
     }
 
     /// Waits for the audit that has begun, and returns whether the system passed it. Stops the load if the system
@@ -246,13 +254,7 @@ impl Driver<'_> {
             }
         } else {
             self.say("the recovery limit has passed");
-            let status = tokio::task::block_in_place(|| self.run.nemesis.lock().status());
-            for (node, state) in status.into_iter().flat_map(|it| it.nodes) {
-                if state == NodeState::Paused {
-                    let node = node.to_string();
-                    Note::Suspended { node }.record(&self.run.recorder, "suspended");
-                }
-            }
+            record_suspended_nodes(&self.run);
             self.pacing.recovery.overdue = Some(now);
             self.run.stop.send_replace(true);
         }

@@ -1,32 +1,35 @@
-//! The `Testbed` of a real run: sends requests, takes dumps and injects faults on the run's cluster, and records all of
-//! these in the history.
+//! The `Testbed` of a real run: sends requests to the run's cluster, takes its dumps, and records both in the history.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use checker::history::{self, Nanos, ProcessId, Value};
-use nemesis::plan::FaultStep;
-use nemesis::{FaultPlan, FaultSpec, Target};
+use nemesis::{FaultSpec, Target};
 use ordeal_cluster::{Cluster, Exerciser, programs_folder};
-use ordeal_judge::Note;
+use ordeal_judge::{FailingRequest, Note};
 use ordeal_model::{
-    Clients, DUMP, Dump, EXERCISE, Invocation, Mark, Outcome, Owner, REQUEST, Request, Response, round_prefix,
+    AnyWorkload, Clients, DUMP, Dump, EXERCISE, Invocation, Load, Mark, Outcome, Owner, Request, Response,
+    round_prefix,
 };
-use serde_json::json;
+use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::testbed::{Injection, Testbed};
+use super::load::{Quota, ScenarioLoad, ScenarioRequests, invocation_of, kind_and_error};
+use super::testbed::Testbed;
 use crate::config::{Settings, rebuilds};
+use crate::runner::clients::steering::{Steered, Steering};
 use crate::runner::clients::workers::Workers;
+use crate::runner::driver::rounds::{Injection, RoundFaults};
 use crate::runner::{Recording, Run};
-
-/// How long to keep retrying when the cluster refuses to undo a fault, and the delay between attempts.
-const UNDOING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(500));
 
 pub(super) struct LiveTestbed<'a> {
     pub(super) exerciser: Arc<Exerciser>,
-    pub(super) executed: FaultPlan,
+    pub(super) faults: RoundFaults<'a>,
+    scenario_load: ScenarioLoad,
+    /// The same load at the run's rate. `None` from the start of a scenario until its end.
+    paced_load: Option<Box<dyn Load>>,
+    steering: Steering,
     config: &'a Settings,
     cluster: &'a Cluster,
     workers: &'a Workers,
@@ -40,14 +43,24 @@ pub(super) struct LiveTestbed<'a> {
 }
 
 impl<'a> LiveTestbed<'a> {
-    pub(super) fn new(run: &Run<'a>, workers: &'a Workers, recording: &'a Recording) -> Result<Self> {
+    pub(super) fn new(
+        run: &'a Run<'a>,
+        workers: &'a Workers,
+        recording: &'a Recording,
+        startup: Duration,
+    ) -> Result<Self> {
         let config = run.config;
         let here = programs_folder(&config.system, run.dir)?;
         let exerciser =
             Exerciser::new(&config.system, &here, config.nodes).context("there is no [exercise]")?;
+        let scenario_load = ScenarioLoad::default();
+        let (paced_load, steering) = pace(run, &scenario_load);
         Ok(Self {
             exerciser: Arc::new(exerciser),
-            executed: FaultPlan::calm(run.schedule.seed, config.time_limit),
+            faults: RoundFaults::new(run.fault_driver(workers, recording, startup, &steering)),
+            scenario_load,
+            paced_load: Some(paced_load),
+            steering,
             config,
             cluster: run.cluster,
             workers,
@@ -56,6 +69,38 @@ impl<'a> LiveTestbed<'a> {
             last_dump: Dump::default(),
             sending: (config.script.is_some() && !config.terms.is_experiment).then(|| config.longest_load()),
         })
+    }
+
+    /// Why the run is inconclusive, if it has ended during a scenario.
+    pub(super) fn unfinished_scenario(&self) -> Option<String> {
+        let why = "the load ended before the scenario's last step. Unless the store has failed, increase or omit \
+                   --time-limit, or increase --extend-to";
+        self.paced_load.is_none().then(|| why.to_owned())
+    }
+
+    /// Aims a wipe at a replica, and a fault of any one node at the writer.
+    fn aim(&self, planned: &FaultSpec, writer: usize) -> Result<FaultSpec> {
+        let mut fault = planned.clone();
+        let writer = &self.cluster.serving()[writer].id;
+        let replica = self.cluster.serving().iter().rfind(|it| it.id != *writer);
+        let may_strike_writer = self.config.exclusions.permit_at(&planned.kind, writer, true);
+        match fault.kind.target_mut() {
+            Some(target) if rebuilds(planned) => {
+                *target = Target::Named(vec![replica.context("there is no replica")?.id.clone()]);
+            }
+            Some(target @ Target::One) if may_strike_writer => *target = Target::Named(vec![writer.clone()]),
+            _ => {}
+        }
+        Ok(fault)
+    }
+
+    /// The workers of a scenario's load, with process ids that the history does not have yet.
+    fn scenario_workers(&self) -> Workers {
+        let mut workers = self.workers.clone();
+        workers.client = workers.client.exercising(self.exerciser.clone());
+        workers.steering = Some(self.steering.clone());
+        workers.first_process = self.processes.iter().max().map_or(1, |last| last + 1);
+        workers
     }
 
     /// Makes the nemesis check for exited nodes now. Otherwise it would notice an exit only at its next tick, when the
@@ -116,13 +161,13 @@ impl Testbed for LiveTestbed<'_> {
                         if limit.is_some_and(|it| started.elapsed() > it) {
                             return (worker, process, None);
                         }
-                        let invocation =
-                            Invocation::new(REQUEST, owner.prefix(), Value::from(json!(request)));
+                        let invocation = invocation_of(owner, &request);
                         let from = recorder.invoke(ProcessId(process), &node, &invocation, None);
                         let mut outcome = exerciser
                             .send(&client, address, &invocation.key, &request.text)
                             .await;
-                        let (kind, error) = abridge(&mut outcome);
+                        abridge(&mut outcome);
+                        let (kind, error) = kind_and_error(&outcome);
                         let to = recorder.complete(ProcessId(process), &node, &invocation, &outcome);
                         tally.add(&outcome, Duration::from_nanos(to.0 - from.0));
                         responses.push((
@@ -173,66 +218,76 @@ impl Testbed for LiveTestbed<'_> {
         result
     }
 
-    async fn inject(&mut self, planned: &FaultSpec, writer: usize, limit: Duration) -> Result<Injection> {
-        let (mut fault, recorder, at) = (planned.clone(), &self.workers.recorder, self.now());
-        let writer = &self.cluster.serving()[writer].id;
-        let replica = self.cluster.serving().iter().rfind(|it| it.id != *writer);
-        let may_strike_writer = self.config.exclusions.permit_at(&planned.kind, writer, true);
-        match fault.kind.target_mut() {
-            Some(target) if rebuilds(planned) => {
-                *target = Target::Named(vec![replica.context("there is no replica")?.id.clone()]);
-            }
-            Some(target @ Target::One) if may_strike_writer => *target = Target::Named(vec![writer.clone()]),
-            _ => {}
-        }
-        Note::Begin {}.record(recorder, fault.kind.name());
-        let (shared, wanted) = (self.cluster.nemesis.clone(), fault.clone());
-        let inject = move || shared.lock().inject(&wanted, None).map_err(|it| it.to_string());
-        let applied = match spawn_blocking(inject).await? {
-            Ok(applied) => applied,
-            Err(why) => {
-                Note::Refused {
-                    fault,
-                    why,
-                    no_leader: false,
-                }
-                .record(recorder, planned.kind.name());
-                return Ok(Injection::Refused);
-            }
+    async fn inject(&mut self, fault: &FaultSpec, writer: usize) -> Result<Injection> {
+        let aimed = self.aim(fault, writer)?;
+        self.faults.inject(fault, &aimed).await
+    }
+
+    async fn run_scenario(
+        &mut self,
+        scenario: &FaultSpec,
+        writer: usize,
+        requests: ScenarioRequests,
+    ) -> Result<(Injection, Vec<Response>)> {
+        // Without [leader], nothing says that another node passes its writes on.
+        let only_node = (!self.config.knows_leader()).then_some(writer);
+        let script = scenario.script().context("the fault is not a scenario")?;
+        let quota = Quota::new(
+            script,
+            requests.compared.len(),
+            self.recording.faults.changes.clone(),
+        );
+        self.scenario_load.begin(requests, only_node, quota);
+        let load = Steered {
+            inner: self.paced_load.take().context("the load has failed")?,
+            steering: self.steering.clone(),
         };
-        self.executed
-            .steps
-            .push(FaultStep::new(at, planned.clone(), Duration::ZERO));
-        // A cluster may refuse to take a member back until the others have been connected for a while.
-        while !applied.over
-            && let (shared, id) = (self.cluster.nemesis.clone(), applied.id)
-            && let Err(error) = spawn_blocking(move || shared.lock().undo(id).map(drop)).await?
-        {
-            ensure!(self.now() < at + UNDOING.0, "cannot undo `{fault}`: {error}");
-            tokio::time::sleep(UNDOING.1).await;
-        }
-        let undone = Instant::now();
-        let ready = (self.cluster).wait_ready_within(&self.config.system, &self.workers.client, limit);
-        if let Err(error) = ready.await {
-            let late = self.cluster.absent().pop().filter(|_| undone.elapsed() >= limit);
-            let Some(node) = late else { return Err(error) };
-            return Ok(Injection::NotReady {
-                node: node.to_string(),
-                error: format!("{error:#}"),
-            });
-        }
-        Note::Ready {}.record(recorder, "ready");
-        Ok(Injection::Recovered)
+        let mut workers = self.scenario_workers();
+        let is_over = watch::Sender::new(false);
+        let sending = async {
+            let load = workers.work(load, is_over.subscribe()).await;
+            if !*is_over.borrow() {
+                self.recording.stop.send_replace(true);
+            }
+            load
+        };
+        let steps = async {
+            self.faults.run_scenario(script).await;
+            is_over.send_replace(true);
+        };
+        let (load, ()) = tokio::join!(sending, steps);
+        self.paced_load = Some(load?.inner);
+        ensure!(
+            !*self.recording.stop.borrow(),
+            "the load ended before the dumps after `{scenario}`"
+        );
+        self.processes = Vec::from_iter((workers.first_process..).take(self.processes.len()));
+        let injection = self.faults.await_nodes(scenario).await?;
+        Ok((injection, self.scenario_load.take_responses()))
+    }
+
+    fn patience(&self) -> Duration {
+        self.faults.patience()
+    }
+
+    fn pass_audit(&mut self, lasted: Duration) {
+        self.faults.pass_audit(lasted);
+    }
+
+    fn fail_audit(&mut self, lasted: Duration, failure: FailingRequest) {
+        self.faults.fail_audit(lasted, failure);
     }
 
     async fn clear(&mut self, node: usize, keys: (usize, usize)) {
         let address = self.cluster.serving()[node].client;
-        for template in &self.exerciser.table.clear {
-            // Ignore errors: leftover data only takes up space.
-            let _ = self
-                .exerciser
-                .query(&self.workers.client, address, template, keys)
-                .await;
+        for keys in [keys].into_iter().chain(self.scenario_load.take_other_keys()) {
+            for template in &self.exerciser.table.clear {
+                // Ignore errors: leftover data only takes up space.
+                let _ = self
+                    .exerciser
+                    .query(&self.workers.client, address, template, keys)
+                    .await;
+            }
         }
     }
 
@@ -241,17 +296,25 @@ impl Testbed for LiveTestbed<'_> {
     }
 }
 
-/// Truncates the value of a successful response in place, to keep the history small. Returns the kind of the outcome,
-/// and its error text (empty for a success).
-fn abridge(outcome: &mut Outcome) -> (history::Outcome, String) {
-    match outcome {
-        Outcome::Ok { value, .. } => {
-            let text = format!("{:.80}", value.take().unwrap_or_default().to_json().to_string());
-            *value = Some(Value::List(vec![Value::from(text.as_str())]));
-            (history::Outcome::Ok, String::new())
-        }
-        Outcome::Info { error } => (history::Outcome::Info, error.clone()),
-        Outcome::Fail { error } => (history::Outcome::Fail, error.clone()),
-        Outcome::Mismatch { .. } => (history::Outcome::Fail, "mismatch".to_owned()),
+/// Gives `load` the run's rate and its longest time limit, and returns the handle through which the driver steers it.
+fn pace(run: &Run<'_>, load: &ScenarioLoad) -> (Box<dyn Load>, Steering) {
+    let mut config = run.config.clone();
+    config.workload = AnyWorkload::Sequences;
+    // `--ops` counts the requests of the rounds, and no parameter changes those of the load.
+    config.ops = None;
+    config.system.vary.chosen.clear();
+    let run = Run {
+        config: &config,
+        named: Vec::new(),
+        ..*run
+    };
+    run.steered_load(|_| Box::new(load.clone()))
+}
+
+/// Truncates the value of a successful response in place, to keep the history small.
+fn abridge(outcome: &mut Outcome) {
+    if let Outcome::Ok { value, .. } = outcome {
+        let text = format!("{:.80}", value.take().unwrap_or_default().to_json().to_string());
+        *value = Some(Value::List(vec![Value::from(text.as_str())]));
     }
 }

@@ -2,13 +2,14 @@
 //! search) or read from a script, and compares dumps of the nodes' state. If dumps differ, further rounds shrink the
 //! requests and faults that caused the difference.
 //!
-//! Of the submodules, only `live.rs` does I/O.
+//! Of the submodules, only `live.rs` does I/O. It has the driver's interpreter perform the faults.
 
 mod live;
 pub(super) mod load;
 mod options;
 mod recovery;
 mod round;
+mod scenario;
 mod search;
 #[cfg(test)]
 mod simulated;
@@ -32,9 +33,19 @@ use testbed::Testbed;
 
 impl Run<'_> {
     /// Runs the load and its faults. Returns the last note of the history, unless a signal came.
-    pub(super) async fn exercise(&self, workers: &Workers, recording: &Recording) -> Result<Option<Note>> {
+    pub(super) async fn exercise(
+        &self,
+        workers: &Workers,
+        recording: &Recording,
+        startup: Duration,
+    ) -> Result<Option<Note>> {
         let (config, recorder, signals) = (self.config, &recording.recorder, &workers.signals);
-        let testbed = LiveTestbed::new(self, workers, recording)?;
+        // The judge checks by the dumps that each fault has had its turn.
+        let run = Run {
+            named: Vec::new(),
+            ..*self
+        };
+        let testbed = LiveTestbed::new(&run, workers, recording, startup)?;
         let (exerciser, members) = (testbed.exerciser.clone(), self.cluster.serving());
         let nodes = members.iter().map(|it| it.id.to_string()).collect();
         let options = Options {
@@ -60,7 +71,7 @@ impl Run<'_> {
         };
         let Exerciser {
             mut testbed,
-            doubts,
+            mut doubts,
             is_late,
             ..
         } = session;
@@ -68,12 +79,13 @@ impl Run<'_> {
             recording.note_deadline();
         }
         testbed.notice_exits().await?;
+        doubts.extend(testbed.unfinished_scenario());
         for why in result.err().map(|it| format!("{it:#}")).into_iter().chain(doubts) {
             Note::Incomplete { why }.record(recorder, "incomplete");
         }
-        testbed.executed.length.0 = testbed.now() + Duration::from_secs(1);
-        write_whole(&self.dir.join("plan.json"), testbed.executed.to_json().as_bytes())?;
         let cut_short = recording.cut_short(signals, false);
+        let executed = testbed.faults.finish(cut_short.is_some());
+        write_whole(&self.dir.join("plan.json"), executed.to_json().as_bytes())?;
         Note::LoadOver { cut_short }.record(recorder, "load-over");
         if signals.came().is_some() {
             return Ok(None);

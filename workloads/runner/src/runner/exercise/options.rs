@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nemesis::{FaultKind, FaultSpec, Target};
-use ordeal_model::{ExerciseTable, KnownBug, as_kill};
+use ordeal_model::{ExerciseTable, KnownBug, as_kill, is_scenario};
 
 use crate::config::Settings;
 
@@ -25,12 +25,12 @@ pub(super) struct Options {
     pub(super) restart: Option<FaultSpec>,
     /// The graceful stop of all nodes, unless it is excluded.
     pub(super) stop: Option<FaultSpec>,
-    /// The faults from which the system promises no recovery.
-    pub(super) unpromised: Vec<FaultSpec>,
     /// The number of upgrades that it takes to reach the newest version of the system.
     pub(super) upgrades: usize,
     pub(super) known: Vec<KnownBug>,
     pub(super) is_script: bool,
+    /// Whether the run repeats the load of a stall without its faults.
+    pub(super) is_stall_control: bool,
     pub(super) time_limit: Duration,
     /// The time limit that applies instead of `time_limit` until every fault has had a round.
     pub(super) longest_load: Duration,
@@ -41,7 +41,8 @@ pub(super) struct Options {
     /// Whether the system file sets `settle`.
     pub(super) has_settle: bool,
     pub(super) catch_up: Duration,
-    pub(super) recovery_limit: Duration,
+    /// Whether the system file sets `clear`.
+    pub(super) clears: bool,
 }
 
 impl Options {
@@ -60,18 +61,17 @@ impl Options {
         let stop = FaultSpec::from(FaultKind::Stop { target: Target::All });
         let stop = config.exclusions.permit(&stop).then_some(stop);
         let restart = restart.cloned().or(stop.clone().filter(|_| system.uses_disk()));
-        let all = faults.iter().chain(&restart);
         let usual_settle = if system.is_embedded() { SETTLE.1 } else { SETTLE.0 };
         Self {
             nodes,
             sequences: table.sequences.map_or(SEQUENCES, |it| it.get().into()),
-            unpromised: all.filter(|it| !config.promises_recovery(it)).cloned().collect(),
             faults,
             restart,
             stop,
             upgrades: system.node.upgrades.len(),
             known,
             is_script: config.script.is_some(),
+            is_stall_control: config.is_stall_control,
             time_limit: config.time_limit,
             longest_load: config.longest_load(),
             deadline: None,
@@ -79,8 +79,12 @@ impl Options {
             settle: table.settle.map_or(usual_settle, |it| it.0),
             has_settle: table.settle.is_some(),
             catch_up: system.ready_within().max(CATCH_UP),
-            recovery_limit: config.least_recovery_limit(),
+            clears: !table.clear.is_empty(),
         }
+    }
+
+    pub(super) fn has_scenario(&self) -> bool {
+        self.faults.iter().any(is_scenario)
     }
 }
 

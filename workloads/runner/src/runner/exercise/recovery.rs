@@ -1,14 +1,16 @@
-//! Checks that the requests that the store accepted before a fault are accepted again after it.
+//! The audit of a round: the requests that the store accepted before a fault must be accepted again after it.
+//!
+//! The limit is the run's own, and the judge decides a failed audit as in any other run.
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, anyhow, bail};
 use checker::history::Outcome;
-use ordeal_model::{Failing, Mark, Owner, Request, Response, Scope, Stuck, Suspect, WITNESSES};
+use ordeal_judge::FailingRequest;
+use ordeal_model::{Failing, Owner, Request, Response, Scope, Suspect, WITNESSES, is_scenario};
 
 use super::round::Exerciser;
 use super::testbed::Testbed;
-use crate::config::rebuilds;
 
 /// The minimum and maximum delay between probes. The first `WITNESSES` attempts are not delayed, because they try the
 /// request's different witnesses in turn.
@@ -16,24 +18,35 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_s
 
 impl<T: Testbed> Exerciser<T> {
     /// Sends probes until each unconfirmed request of `scope` has been accepted again. Reports the requests that are
-    /// still refused at the recovery limit.
+    /// still refused at the recovery limit, which starts again whenever a refused request recovers.
     pub(super) async fn confirm_requests(&mut self, scope: Scope) -> Result<()> {
         let started = self.testbed.now();
+        let mut progressed = started;
+        let mut fewest = usize::MAX;
         for attempt in 0.. {
-            if !self.witnesses.has_unconfirmed(scope) {
+            let now = self.testbed.now();
+            let unconfirmed = self.witnesses.unconfirmed(scope);
+            if unconfirmed == 0 {
+                self.testbed.pass_audit(now - started);
                 return Ok(());
             }
-            let elapsed = self.testbed.now() - started;
+            if unconfirmed < fewest {
+                fewest = unconfirmed;
+                progressed = now;
+            }
             if attempt >= WITNESSES {
-                self.testbed.sleep((elapsed / 2).clamp(RETRY.0, RETRY.1)).await;
+                self.testbed
+                    .sleep(((now - started) / 2).clamp(RETRY.0, RETRY.1))
+                    .await;
                 self.find_writer().await?;
             }
             self.probe(self.writer, scope, attempt).await?;
-            if attempt >= WITNESSES && elapsed >= self.options.recovery_limit {
+            let is_late = attempt >= WITNESSES && now - progressed >= self.testbed.patience();
+            if is_late && self.witnesses.unconfirmed(scope) >= fewest {
                 break;
             }
         }
-        self.report_refusals(scope).await
+        self.report_refusals(scope, started).await
     }
 
     /// Repeats the requests of this round that got a new error, and reports those that are stuck. `after` of the
@@ -76,11 +89,15 @@ impl<T: Testbed> Exerciser<T> {
             if !is_contradicted {
                 return Ok(false);
             }
-            if elapsed >= self.options.recovery_limit {
-                let (node, findings) = (self.options.nodes[self.writer].clone(), self.ledger.stuck.len());
-                let doubt = self.stuck(node, Failing::Request(refusal.request.name), &refusal.error);
-                self.doubts
-                    .extend((self.ledger.stuck.len() == findings).then_some(doubt));
+            if elapsed >= self.testbed.patience() {
+                let node = self.options.nodes[self.writer].clone();
+                let lasted = self.testbed.now() - started;
+                self.fail_audit(
+                    &node,
+                    &Failing::Request(refusal.request.name),
+                    &refusal.error,
+                    lasted,
+                );
                 return Ok(false);
             }
             self.testbed.sleep((elapsed / 2).clamp(RETRY.0, RETRY.1)).await;
@@ -116,7 +133,7 @@ impl<T: Testbed> Exerciser<T> {
     }
 
     /// Reports the requests that the writer (the node that receives the requests) still refuses at the recovery limit.
-    async fn report_refusals(&mut self, scope: Scope) -> Result<()> {
+    async fn report_refusals(&mut self, scope: Scope, started: Duration) -> Result<()> {
         let (mut refusals, writer) = (self.witnesses.refusals(scope), self.writer);
         let node = self.options.nodes[writer].clone();
         for other in (0..self.options.nodes.len()).filter(|it| *it != writer) {
@@ -144,51 +161,41 @@ impl<T: Testbed> Exerciser<T> {
         if refusals.iter().any(|it| it.is_new) {
             refusals.retain(|it| it.is_new);
         }
+        let lasted = self.testbed.now() - started;
         for refusal in refusals {
-            let findings = self.ledger.stuck.len();
-            let doubt = match refusal.is_new {
-                true if is_total && scope == Scope::Keys => {
-                    bail!(self.stuck(node, Failing::Requests, &refusal.error))
-                }
-                true => self.stuck(node.clone(), Failing::Request(refusal.name), &refusal.error),
-                false => format!(
+            if !refusal.is_new {
+                self.doubts.push(format!(
                     "{node} now refuses every `{}`, even in sequences that it had accepted: {:.300}. If that is \
                      correct, add `clear` to [exercise], or list the request in `except`",
                     refusal.name, refusal.error
-                ),
-            };
-            if self.ledger.stuck.len() == findings {
-                self.doubts.push(doubt);
+                ));
+            } else if is_total && scope == Scope::Keys {
+                return Err(self.give_up(&node, &Failing::Requests, &refusal.error, lasted));
+            } else {
+                self.fail_audit(&node, &Failing::Request(refusal.name), &refusal.error, lasted);
             }
         }
         Ok(())
     }
 
-    /// Records a finding that `failing` has kept failing on `node` since the last fault, unless the system is not
-    /// required to recover from the faults so far. In both cases, returns a message that the caller can use as the
-    /// reason why the run is inconclusive.
-    pub(super) fn stuck(&mut self, node: String, failing: Failing, error: &str) -> String {
-        let fault = self.injected.last().expect("it follows a fault");
-        let stuck = Stuck {
-            fault: fault.label(),
-            error: format!("{error:.1000}"),
-            lasted_ms: self.options.recovery_limit.as_millis() as u64,
-            node,
-            failing,
-        };
-        let excuse = if rebuilds(fault) && stuck.node != self.options.nodes[self.writer] {
-            "a replica without its data may wait for repair"
-        } else if self
-            .injected
-            .iter()
-            .any(|it| self.options.unpromised.contains(it))
-        {
-            "`no_recovery` of [scope] covers one of the faults"
-        } else {
-            let doubt = format!("the load ended early, because {} has not recovered", stuck.node);
-            self.mark(&Mark::Stuck(stuck));
-            return doubt;
-        };
-        format!("{stuck}; that is no finding, because {excuse}")
+    /// Reports that `failing` has kept failing at `node` for this long.
+    fn fail_audit(&mut self, node: &str, failing: &Failing, error: &str, lasted: Duration) {
+        // The control clears the store after each round, so it would never hold as much data as after a scenario.
+        if self.options.clears && self.injected.iter().any(is_scenario) {
+            self.doubts.push(format!(
+                "`{}` keeps failing at {node} after a scenario, whose load may have filled the store: {error:.300}. \
+                 Lower --rate, or remove `clear` from [exercise]",
+                failing.name()
+            ));
+            return;
+        }
+        self.testbed
+            .fail_audit(lasted, FailingRequest::of_exercise(node, failing, error));
+    }
+
+    /// Like [`Self::fail_audit`], for a failure after which no round can run. Returns the error that ends the load.
+    pub(super) fn give_up(&mut self, node: &str, failing: &Failing, error: &str, lasted: Duration) -> Error {
+        self.fail_audit(node, failing, error, lasted);
+        anyhow!("the load ended early, because {node} has not recovered")
     }
 }

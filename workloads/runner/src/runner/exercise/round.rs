@@ -8,18 +8,17 @@ use nemesis::FaultSpec;
 use ordeal_cluster::TOO_LARGE;
 use ordeal_model::{
     Case, Change, Comparison, Failing, IDLE, Ledger, Mark, Owner, Purpose, Request, Round, Scope, Suspects,
-    Witnesses,
+    Witnesses, is_scenario,
 };
 
 use super::options::Options;
-use super::testbed::{Injection, Testbed};
+use super::testbed::Testbed;
+use crate::runner::driver::rounds::Injection;
 
 /// The shortest and the longest time between two dumps of a node.
 const POLL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 /// The least time for which a dump must keep changing before it counts as unstable.
 const CHANGING: Duration = Duration::from_secs(3);
-/// The recovery limit is raised to at least this multiple of the slowest recovery so far.
-const RECOVERY_FACTOR: u32 = 5;
 
 pub(super) struct Exerciser<T> {
     pub(super) testbed: T,
@@ -102,7 +101,13 @@ impl<T: Testbed> Exerciser<T> {
             // Probe before the next fault, because that fault could repair what the last one broke.
             let must_probe =
                 is_search && after < round.faults.len() && self.witnesses.has_unconfirmed(Scope::Keys);
-            if after == 0 || !due.is_empty() || must_probe {
+            let is_baseline = after < round.faults.len() || !wait.is_zero();
+            if round.has_scenario_at(after) {
+                let compared = self
+                    .compare_after_scenario(sequences + after, after, is_baseline)
+                    .await;
+                compared.with_context(|| format!("after `{}`", round.faults[after - 1]))?;
+            } else if after == 0 || !due.is_empty() || must_probe {
                 self.find_writer().await?;
                 if is_search {
                     // Probe the requests that act on the whole store before sending the round's sequences. Sent after
@@ -119,16 +124,16 @@ impl<T: Testbed> Exerciser<T> {
                 }
                 self.send(self.writer, due).await?;
                 self.send_marker(sequences + after).await?;
-                let is_baseline = after < round.faults.len() || !wait.is_zero();
                 self.compare(after, true, is_baseline).await?;
             }
-            if let Some(fault) = round.faults.get(after)
-                && !self.inject(fault, after + 1).await?
-            {
+            if after < round.faults.len() && !self.inject(round, after + 1).await? {
                 break;
             }
         }
         if !wait.is_zero() {
+            if self.options.has_scenario() {
+                self.write_other_keys().await?;
+            }
             self.testbed.sleep(wait).await;
             self.compare(round.faults.len(), false, false).await?;
         }
@@ -166,7 +171,7 @@ impl<T: Testbed> Exerciser<T> {
         Ok(())
     }
 
-    async fn send_marker(&mut self, sequence: usize) -> Result<()> {
+    pub(super) async fn send_marker(&mut self, sequence: usize) -> Result<()> {
         // The marker is a sequence that is sent last, so that a replica whose dump shows it is known to have caught up.
         // A single node needs no marker. Sending one anyway could hide a missing sync, because syncing the marker to
         // disk would also persist the earlier requests.
@@ -175,25 +180,34 @@ impl<T: Testbed> Exerciser<T> {
             let writer = &self.options.nodes[self.writer];
             self.marker = self.ledger.visible_sequence(writer).unwrap_or_default();
         }
+        // After a scenario, a request without a key could change the keys that are about to be compared.
+        if self.options.has_scenario() {
+            self.marker.retain(Request::has_key);
+        }
         self.send(self.writer, vec![(sequence, self.marker.clone())])
             .await
     }
 
-    /// Injects a fault, and compares the dumps after it. Returns false if it could not be injected.
-    async fn inject(&mut self, fault: &FaultSpec, after: usize) -> Result<bool> {
-        let (started, limit) = (self.testbed.now(), self.options.recovery_limit);
-        let injection = self.testbed.inject(fault, self.writer, limit).await?;
+    /// Injects the last of the round's first `after` faults, and compares the dumps unless it is a scenario. Returns
+    /// false if it could not be injected.
+    async fn inject(&mut self, round: &Round, after: usize) -> Result<bool> {
+        let fault = &round.faults[after - 1];
+        let injection = match is_scenario(fault) {
+            true => self.run_scenario(round, after).await?,
+            false => self.testbed.inject(fault, self.writer).await?,
+        };
         if let Injection::Refused = injection {
             return Ok(false);
         }
         self.injected.push(fault.clone());
         self.witnesses.require_again();
-        if let Injection::NotReady { node, error } = injection {
-            bail!(self.stuck(node, Failing::Start, &error));
+        if let Injection::NotReady { node, error, lasted } = injection {
+            return Err(self.give_up(&node, &Failing::Start, &error, lasted));
         }
-        self.options.recovery_limit = limit.max((self.testbed.now() - started) * RECOVERY_FACTOR);
-        let compared = self.compare(after, false, false).await;
-        compared.with_context(|| format!("after `{fault}`"))?;
+        if !is_scenario(fault) {
+            let compared = self.compare(after, false, false).await;
+            compared.with_context(|| format!("after `{fault}`"))?;
+        }
         Ok(true)
     }
 
@@ -222,13 +236,23 @@ impl<T: Testbed> Exerciser<T> {
     }
 
     /// Dumps every node until all agree, or until they have caught up and stopped changing.
-    async fn compare(&mut self, after: usize, follows_requests: bool, is_baseline: bool) -> Result<()> {
+    pub(super) async fn compare(
+        &mut self,
+        after: usize,
+        follows_requests: bool,
+        is_baseline: bool,
+    ) -> Result<()> {
         let comparison = Comparison {
             writer: self.options.nodes[self.writer].clone(),
             after,
             follows_requests,
         };
-        let (settle, started) = (self.options.settle, self.testbed.now());
+        let started = self.testbed.now();
+        let mut settle = self.options.settle;
+        // A scenario's load may have written to any node, so a marker does not show that the replicas have caught up.
+        if self.ledger.rounds[self.keys.0].has_scenario_at(after) {
+            settle = settle.max(self.testbed.patience());
+        }
         let (mut stable_since, mut own_changes) = (None::<Duration>, 0);
         // For each node, whether all of its dumps have failed since the fault. All false unless this comparison
         // directly follows a fault.
@@ -237,14 +261,18 @@ impl<T: Testbed> Exerciser<T> {
             let (polled, mut obstacle) = (self.testbed.now(), None);
             for (node, name) in self.options.nodes.clone().into_iter().enumerate() {
                 let dumped = self.dump(node).await;
-                unread[node] &= dumped.is_err();
+                if unread[node] && dumped.is_ok() {
+                    unread[node] = false;
+                    self.testbed.pass_audit(polled - started);
+                }
                 match dumped {
                     Err(error) if error == TOO_LARGE => bail!(
                         "the dump of {name} is refused: {error}. Dump only the keys that start with {{prefix}}, print \
                          digests of large values, or lower `sequences`"
                     ),
-                    Err(error) if unread[node] && polled - started >= self.options.recovery_limit => {
-                        bail!(self.stuck(name, Failing::Dump, &error))
+                    Err(error) if unread[node] && polled - started >= self.testbed.patience() => {
+                        let lasted = self.testbed.now() - started;
+                        return Err(self.give_up(&name, &Failing::Dump, &error, lasted));
                     }
                     Err(error) => obstacle = Some(format!("the dump of {name} fails: {error:.300}")),
                     Ok(Some(change)) if stable_since.is_some() => {

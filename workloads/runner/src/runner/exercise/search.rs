@@ -3,17 +3,21 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use ordeal_model::{IDLE, LARGEST_DUMP, Request, Round, Script, Sequences};
+use ordeal_model::{IDLE, LARGEST_DUMP, Request, Round, Script, Sequences, is_scenario};
 
 use super::options::is_upgrade;
 use super::round::{Exerciser, control};
+use super::scenario::add_scenario_sequences;
 use super::testbed::Testbed;
 
 /// The maximum number of sequences in the final round, which has no faults.
 const CLOSING: usize = 10;
 
 impl<T: Testbed> Exerciser<T> {
-    pub(super) async fn follow(&mut self, script: Script) -> Result<()> {
+    pub(super) async fn follow(&mut self, mut script: Script) -> Result<()> {
+        if self.options.is_stall_control {
+            script.rounds.iter_mut().for_each(Round::remove_faults);
+        }
         self.play(&control(Vec::new()), Duration::ZERO).await?;
         self.marker = script.marker;
         for round in &script.rounds {
@@ -26,7 +30,7 @@ impl<T: Testbed> Exerciser<T> {
     }
 
     /// Plays random rounds, cycling through the faults with one round for each. Ends with a round without faults, which
-    /// shows that the store still works after the last fault.
+    /// shows that the store still works after the last fault. A scenario has only one round, since it repeats itself.
     pub(super) async fn search(&mut self, generator: &mut Sequences) -> Result<()> {
         self.play(&control(Vec::new()), Duration::ZERO).await?;
         let count = if generator.are_separate() {
@@ -37,6 +41,12 @@ impl<T: Testbed> Exerciser<T> {
         let (turns, mut sent) = (self.options.faults.len().max(1), 0);
         for (pass, turn) in (0..).map(|number: usize| (number / turns, number % turns)) {
             let options = &self.options;
+            if pass > 0 && options.faults.get(turn).is_some_and(is_scenario) {
+                if options.faults.iter().all(is_scenario) {
+                    break;
+                }
+                continue;
+            }
             let limit = if pass == 0 {
                 options.longest_load
             } else {
@@ -56,11 +66,18 @@ impl<T: Testbed> Exerciser<T> {
                 break;
             }
             let round = self.draw_round(generator, count, (pass, turn));
-            sent += round.sequences.iter().map(|it| it.len() as u64).sum::<u64>();
+            if round.faults.iter().any(is_scenario) {
+                self.control_scenario(&round).await?;
+                if !self.ledger.unstable.is_empty() {
+                    break;
+                }
+            }
             self.play(&round, Duration::ZERO).await?;
+            sent += self.count_towards_ops(&round);
             generator.learn(self.ledger.reached());
             self.control_unowned_fields().await?;
         }
+        self.note_missed_scenarios();
         if !self.injected.is_empty() && self.ledger.unstable.is_empty() {
             let closing = Round {
                 sequences: (0..count.min(CLOSING)).map(|_| generator.draw()).collect(),
@@ -71,13 +88,25 @@ impl<T: Testbed> Exerciser<T> {
         Ok(())
     }
 
+    /// How many requests of the round just played count towards `--ops`. In the control of a stall only the accepted ones
+    /// do, because the load of a scenario has hardly any others, and the control must write at least as much.
+    fn count_towards_ops(&self, round: &Round) -> u64 {
+        if !self.options.is_stall_control {
+            return round.sequences.iter().flatten().count() as u64;
+        }
+        let sent = self.ledger.rounds[self.keys.0].sequences.iter().flatten();
+        sent.filter(|it| it.is_accepted).count() as u64
+    }
+
     /// Draws a random round for the fault at index `turn`. `pass` counts the completed cycles through all faults. In
     /// every second pass, an additional random fault is injected partway through the sequences.
     fn draw_round(&self, generator: &mut Sequences, count: usize, (pass, turn): (usize, usize)) -> Round {
         let (faults, mut round) = (&self.options.faults, Round::default());
         if pass % 2 == 1 {
             let any = faults.get(generator.below(faults.len().max(1)));
-            round.faults.extend(any.filter(|it| !is_upgrade(it)).cloned());
+            round
+                .faults
+                .extend(any.filter(|it| !is_upgrade(it) && !is_scenario(it)).cloned());
         }
         for _ in 0..count {
             let mut requests = generator.draw();
@@ -102,6 +131,9 @@ impl<T: Testbed> Exerciser<T> {
             round
                 .faults
                 .extend(fault.kind.action().and(self.options.restart.clone()));
+            if is_scenario(fault) {
+                add_scenario_sequences(&mut round);
+            }
         }
         round
     }

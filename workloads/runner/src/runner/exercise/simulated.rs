@@ -9,11 +9,15 @@ use std::time::Duration;
 use anyhow::Result;
 use checker::history::{History, Nanos, Outcome};
 use nemesis::FaultSpec;
-use ordeal_judge::Note;
+use ordeal_judge::{Audit, FailingRequest, Measurements, Note};
 use ordeal_model::{DUMP, Dump, DumpRules, EXERCISE, Mark, Owner, REQUEST, Request, Response, render};
 use serde_json::{Value as Json, json};
 
-use super::testbed::{Injection, Testbed};
+use super::load::ScenarioRequests;
+use super::testbed::Testbed;
+use crate::runner::driver::rounds::Injection;
+
+const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
 /// The request templates. `append` and `tag` fail unless the key already has a value, and `motd` has no key.
 pub(super) const TEMPLATES: [&str; 6] = [
@@ -46,6 +50,8 @@ pub(super) enum Bug {
     Unreadable(usize),
     /// Once this many faults have been injected, the last node never becomes ready.
     Hangs(usize),
+    /// The last node misses the writes that are sent during a scenario.
+    MissesScenario,
 }
 
 /// Behaviors that are allowed in a correct store, and must not cause a finding.
@@ -59,6 +65,12 @@ pub(super) struct Quirks {
     pub(super) timeouts: Option<usize>,
     /// Whether the dump also includes a digest of all values.
     pub(super) has_digest: bool,
+    /// Whether the dump shows the number of all writes beside each value.
+    pub(super) has_revision: bool,
+    /// The last node gets the writes of a scenario only after this long.
+    pub(super) scenario_lag: Duration,
+    /// Whether each `label` of a scenario is refused, but takes effect on the first node.
+    pub(super) half_applies: bool,
 }
 
 struct Write {
@@ -66,6 +78,8 @@ struct Write {
     shows_at: Duration,
     /// The number of faults that were injected before this write.
     faults: usize,
+    /// When the last node gets it.
+    replicated_at: Duration,
 }
 
 #[derive(Default)]
@@ -73,6 +87,9 @@ pub(super) struct Simulated {
     pub(super) bugs: Vec<Bug>,
     pub(super) quirks: Quirks,
     pub(super) nodes: usize,
+    /// The system promises no recovery once this many faults have been injected.
+    pub(super) unpromised_from: Option<usize>,
+    is_in_scenario: bool,
     log: Vec<Write>,
     now: Duration,
     faults: usize,
@@ -142,6 +159,21 @@ impl Simulated {
         self.events.push(event);
     }
 
+    fn record_note(&mut self, f: &str, note: &Note) {
+        self.record(json!({"process": "nemesis", "type": "info", "f": f, "value": note}));
+    }
+
+    pub(super) fn record_measurements(&mut self) {
+        let measured = Measurements {
+            startup_ms: 0,
+            recovery_ms: None,
+            recovery_limit_ms: RECOVERY_LIMIT.as_millis() as u64,
+            planned_rate: 0,
+            no_recovery_promised: self.unpromised_from.is_some_and(|it| self.faults >= it),
+        };
+        self.record_note("measured", &Note::Measured(measured));
+    }
+
     /// Records an invocation and its completion. `end` holds the fields in which the completion differs.
     fn record_operation(&mut self, node: usize, f: &str, key: &str, value: Json, end: &Json) {
         let (process, node) = (self.events.len(), format!("n{}", node + 1));
@@ -206,11 +238,23 @@ impl Simulated {
             .last()
             .map_or(Duration::ZERO, |it| it.shows_at)
             .max(self.now + stall);
+        let is_half_applied = self.is_in_scenario && self.quirks.half_applies && words[0] == "label";
+        let replicated_at = if !self.is_in_scenario {
+            Duration::ZERO
+        } else if is_half_applied || self.bugs.contains(&Bug::MissesScenario) {
+            Duration::MAX
+        } else {
+            self.now + self.quirks.scenario_lag
+        };
         self.log.push(Write {
             words,
             shows_at,
             faults: self.faults,
+            replicated_at,
         });
+        if is_half_applied {
+            return Err("refused: 500 no quorum");
+        }
         Ok(())
     }
 }
@@ -227,7 +271,7 @@ impl Testbed for Simulated {
     fn say(&self, _line: &str) {}
 
     fn mark(&mut self, mark: &Mark) -> Nanos {
-        self.record(json!({"process": "nemesis", "type": "info", "f": EXERCISE, "value": Note::Exercise(mark.clone())}));
+        self.record_note(EXERCISE, &Note::Exercise(mark.clone()));
         Nanos(self.now.as_nanos() as u64)
     }
 
@@ -273,8 +317,16 @@ impl Testbed for Simulated {
         if self.now < self.loaded_at || node + 1 == self.nodes && self.bugs.iter().any(is_unreadable) {
             return Err("refused: 500 checksum mismatch".to_owned());
         }
-        let state = self.state(node, &mut self.log.iter().filter(|it| it.shows_at <= self.now));
+        let is_behind = node > 0 && node + 1 == self.nodes;
+        let is_visible =
+            |it: &&Write| it.shows_at <= self.now && (!is_behind || it.replicated_at <= self.now);
+        let state = self.state(node, &mut self.log.iter().filter(is_visible));
         let mut output = json!(state);
+        if self.quirks.has_revision {
+            for key in state.get("value").into_iter().flat_map(BTreeMap::keys) {
+                output["revision"][key] = self.log.len().into();
+            }
+        }
         if self.quirks.has_digest {
             let values = state.get("value").into_iter().flat_map(BTreeMap::values);
             output["digest"] = values
@@ -293,18 +345,45 @@ impl Testbed for Simulated {
         Ok((dump, 0))
     }
 
-    async fn inject(&mut self, _fault: &FaultSpec, _writer: usize, limit: Duration) -> Result<Injection> {
+    async fn inject(&mut self, _fault: &FaultSpec, _writer: usize) -> Result<Injection> {
         self.faults += 1;
         if self.bugs.contains(&Bug::Hangs(self.faults)) {
-            self.now += limit;
+            let lasted = self.patience();
+            self.now += lasted;
             let (node, error) = (format!("n{}", self.nodes), "nothing is listening".to_owned());
-            return Ok(Injection::NotReady { node, error });
+            return Ok(Injection::NotReady { node, error, lasted });
         }
         self.now += Duration::from_millis(100);
         // Every fault is simulated as a restart, which replays the whole log and so makes stalled writes visible.
         self.log.iter_mut().for_each(|it| it.shows_at = Duration::ZERO);
         self.loaded_at = self.now + self.quirks.loading;
         Ok(Injection::Recovered)
+    }
+
+    async fn run_scenario(
+        &mut self,
+        scenario: &FaultSpec,
+        writer: usize,
+        requests: ScenarioRequests,
+    ) -> Result<(Injection, Vec<Response>)> {
+        self.is_in_scenario = true;
+        let responses = self.send(writer, requests.compared.into()).await?;
+        self.is_in_scenario = false;
+        Ok((self.inject(scenario, writer).await?, responses))
+    }
+
+    fn patience(&self) -> Duration {
+        RECOVERY_LIMIT
+    }
+
+    fn pass_audit(&mut self, _lasted: Duration) {}
+
+    fn fail_audit(&mut self, lasted: Duration, failure: FailingRequest) {
+        self.record_note(
+            "audit",
+            &Note::Audit(Audit::of_one(failure, lasted, RECOVERY_LIMIT)),
+        );
+        self.record_measurements();
     }
 
     async fn clear(&mut self, _node: usize, _keys: (usize, usize)) {

@@ -6,17 +6,11 @@ use std::time::Duration;
 use anyhow::Result;
 use checker::history::Nanos;
 use nemesis::FaultSpec;
+use ordeal_judge::FailingRequest;
 use ordeal_model::{Dump, Mark, Owner, Request, Response};
 
-/// The result of injecting a fault and undoing it.
-pub(super) enum Injection {
-    /// The fault could not be injected.
-    Refused,
-    /// Every node is ready again.
-    Recovered,
-    /// A node is still running, but did not become ready within the time limit.
-    NotReady { node: String, error: String },
-}
+use super::load::ScenarioRequests;
+use crate::runner::driver::rounds::Injection;
 
 /// A cluster and its history. Nodes are identified by index. A `keys` argument selects the keys of one round. It is a
 /// pair `(round, count)`, which stands for the keys of that round's first `count` sequences. Markers and probes are
@@ -43,8 +37,26 @@ pub(super) trait Testbed {
     /// Returns a dump of the node's state, and the dump's size in bytes.
     async fn dump(&mut self, node: usize, keys: (usize, usize)) -> Result<(Dump, usize), String>;
 
-    /// Injects a fault, undoes it, and waits at most `limit` for all nodes to become ready.
-    async fn inject(&mut self, fault: &FaultSpec, writer: usize, limit: Duration) -> Result<Injection>;
+    /// Injects a fault, undoes it, and waits for all nodes to become ready.
+    async fn inject(&mut self, fault: &FaultSpec, writer: usize) -> Result<Injection>;
+
+    /// Like [`Self::inject`] for a scenario, during which it sends `requests`. Also returns the responses to the
+    /// sequences that are compared.
+    async fn run_scenario(
+        &mut self,
+        scenario: &FaultSpec,
+        writer: usize,
+        requests: ScenarioRequests,
+    ) -> Result<(Injection, Vec<Response>)>;
+
+    /// How long a request may fail after a fault: the run's recovery limit, with its margin.
+    fn patience(&self) -> Duration;
+
+    /// Notes that the store has recovered after this long.
+    fn pass_audit(&mut self, lasted: Duration);
+
+    /// Records a request that has failed for this long. The judge decides whether that is a finding.
+    fn fail_audit(&mut self, lasted: Duration, failure: FailingRequest);
 
     /// Sends the system file's `clear` requests, which remove the data of a round.
     async fn clear(&mut self, node: usize, keys: (usize, usize));

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use nemesis::fault::script::Script;
 use nemesis::{FaultKind, FaultSpec, Target};
-use ordeal_judge::{Exercised, Finding};
-use ordeal_model::{KnownBug, Parser, Sequences, ValueSets};
+use ordeal_judge::{Baseline, Conduct, Coverage, Exercised, Finding, incidents};
+use ordeal_model::{Contrast, KnownBug, Parser, Sequences, ValueSets};
 use rand::rngs::ChaCha12Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -51,12 +52,21 @@ fn options(store: &Simulated) -> Options {
         settle: store.quirks.stall + Duration::from_millis(20),
         has_settle: true,
         catch_up: 30 * SECOND,
-        recovery_limit: 60 * SECOND,
         ..Options::default()
     }
 }
 
 fn run_with(store: Simulated, options: Options, templates: &[&str], seed: u64) -> Verdict {
+    run_with_control(store, options, templates, seed, Some(&Contrast::Skipped))
+}
+
+fn run_with_control(
+    store: Simulated,
+    options: Options,
+    templates: &[&str],
+    seed: u64,
+    control: Option<&Contrast>,
+) -> Verdict {
     println!(
         "seed {seed}: {} nodes, {:?}, {:?}",
         store.nodes, store.bugs, store.quirks
@@ -75,9 +85,18 @@ fn run_with(store: Simulated, options: Options, templates: &[&str], seed: u64) -
         session.search(&mut sequences).await?;
         session.shrink().await
     });
+    session.testbed.record_measurements();
     let history = session.testbed.history();
     let exercised = Exercised::of(&history).expect("its model is exercise");
-    let signatures = exercised.incidents().into_iter().filter_map(|it| it.signature);
+    let (found, unrecovered) = incidents(
+        &history,
+        &Conduct::of(&history),
+        &Coverage::of(&history),
+        Baseline::Control(control),
+        exercised.incidents(),
+        |_| None,
+    );
+    let signatures = found.iter().map(|it| it.occurrence().signature);
     let is_known = |it: &String| {
         let finding: Finding = serde_json::from_value(serde_json::json!({"signature": it})).expect(it);
         session
@@ -88,7 +107,8 @@ fn run_with(store: Simulated, options: Options, templates: &[&str], seed: u64) -
     };
     let (known, new) = signatures.map(String::from).partition(is_known);
     let ended = Vec::from_iter(ended.err().map(|it| format!("{it:#}")));
-    let doubts = [ended, session.doubts, exercised.doubts()].concat();
+    let unrecovered = Vec::from_iter(unrecovered.map(|it| it.message));
+    let doubts = [unrecovered, ended, session.doubts, exercised.doubts()].concat();
     Verdict { new, known, doubts }
 }
 
@@ -113,6 +133,7 @@ fn quirks(random: &mut ChaCha12Rng) -> Quirks {
         loading: SECOND * 45 * random.random_range(0..2),
         timeouts: random.random_bool(0.3).then_some(97),
         has_digest: random.random(),
+        ..Quirks::default()
     }
 }
 
@@ -187,17 +208,129 @@ fn store_that_promises_no_recovery_is_unknown() {
         until_restart: false,
     };
     for bug in [Bug::Unreadable(1), Bug::Hangs(1), refuses] {
-        let store = Simulated::new(1, Quirks::default(), vec![bug]);
-        let options = Options {
-            unpromised: vec![kill()],
-            ..options(&store)
-        };
+        let mut store = Simulated::new(1, Quirks::default(), vec![bug]);
+        store.unpromised_from = Some(1);
+        let options = options(&store);
         let verdict = run_with(store, options, &TEMPLATES, 1);
         assert!(
             verdict.new.is_empty() && verdict.doubts[0].contains("`no_recovery`"),
             "{verdict:?}"
         );
     }
+}
+
+const REFUSES_LABEL: Bug = Bug::Refuses {
+    op: "label",
+    fault: 1,
+    until_restart: false,
+};
+
+#[test]
+fn stall_without_a_control_is_unknown() {
+    for bug in [Bug::Unreadable(1), Bug::Hangs(1), REFUSES_LABEL] {
+        let store = Simulated::new(1, Quirks::default(), vec![bug]);
+        let options = options(&store);
+        let verdict = run_with_control(store, options, &TEMPLATES, 1, None);
+        assert!(
+            verdict.new.is_empty() && verdict.doubts[0].contains("no control run"),
+            "{verdict:?}"
+        );
+    }
+}
+
+#[test]
+fn later_fault_without_a_promise_excuses_no_stall() {
+    let mut store = Simulated::new(1, Quirks::default(), vec![REFUSES_LABEL]);
+    store.unpromised_from = Some(2);
+    let verdict = run(store, &[], 1);
+    assert!(verdict.names("no-recovery at label"), "{verdict:?}");
+}
+
+/// The options of a search whose only fault is a scenario.
+fn scenario_options(store: &Simulated) -> Options {
+    let script = Script {
+        name: "story".to_owned(),
+        repeat: 1,
+        steps: Vec::new(),
+    };
+    Options {
+        faults: vec![FaultKind::Script(script).into()],
+        ..options(store)
+    }
+}
+
+fn run_scenario(nodes: usize, quirks: Quirks, bugs: &[Bug], seed: u64) -> Verdict {
+    let store = Simulated::new(nodes, quirks, bugs.to_vec());
+    let options = scenario_options(&store);
+    run_with(store, options, &TEMPLATES, seed)
+}
+
+#[test]
+fn correct_store_passes_a_scenario() {
+    for (seed, mut random) in seeds(12) {
+        let quirks = Quirks {
+            scenario_lag: SECOND * 50 * random.random_range(0..2),
+            half_applies: random.random(),
+            ..quirks(&mut random)
+        };
+        let verdict = run_scenario(random.random_range(1..3), quirks, &[], seed);
+        assert!(verdict.passes(), "{verdict:?}");
+    }
+}
+
+#[test]
+fn scenario_finds_changed_keys_missed_writes_and_stalls() {
+    for (bug, signature) in [
+        (Bug::Mangles("set", ""), "state-differs: value"),
+        (Bug::MissesScenario, "state-differs"),
+        (REFUSES_LABEL, "no-recovery at label"),
+        (Bug::Unreadable(1), "no-recovery at dump"),
+        (Bug::Hangs(1), "no-recovery at start"),
+    ] {
+        let verdict = run_scenario(2, Quirks::default(), &[bug], 1);
+        assert!(verdict.names(signature), "{bug:?}: {verdict:?}");
+    }
+}
+
+#[test]
+fn field_that_other_keys_change_makes_a_scenario_unknown() {
+    let quirks = Quirks {
+        has_revision: true,
+        ..Quirks::default()
+    };
+    let verdict = run_scenario(1, quirks, &[], 1);
+    let has_advice = verdict
+        .doubts
+        .iter()
+        .any(|it| it.contains("\"/revision/*\" to `ignore`"));
+    assert!(verdict.new.is_empty() && has_advice, "{verdict:?}");
+}
+
+#[test]
+fn stall_after_a_scenario_is_unknown_if_the_store_needs_clearing() {
+    let store = Simulated::new(1, Quirks::default(), vec![REFUSES_LABEL]);
+    let options = Options {
+        clears: true,
+        ..scenario_options(&store)
+    };
+    let verdict = run_with(store, options, &TEMPLATES, 1);
+    assert!(
+        verdict.new.is_empty() && verdict.doubts[0].contains("filled the store"),
+        "{verdict:?}"
+    );
+}
+
+#[test]
+fn scenario_that_gets_no_round_prevents_a_pass() {
+    let store = Simulated::new(1, Quirks::default(), Vec::new());
+    let mut options = scenario_options(&store);
+    options.faults.insert(0, kill());
+    options.ops = Some(1);
+    let verdict = run_with(store, options, &TEMPLATES, 1);
+    assert_eq!(
+        verdict.doubts,
+        ["the load ended before the round of `script story`"]
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use ordeal_model::{Case, Difference, IDLE, Purpose, Round, Shrinker};
+use ordeal_model::{Case, Difference, IDLE, Purpose, Round, Shrinker, is_scenario};
 
 use super::options::is_upgrade;
 use super::round::{Exerciser, control};
@@ -84,7 +84,8 @@ impl<T: Testbed> Exerciser<T> {
     }
 
     fn is_shrinkable(&self, case: &Case) -> bool {
-        !case.faults.iter().any(is_upgrade) && self.options.sequences > 1
+        let is_repeatable = |it| !is_upgrade(it) && !is_scenario(it);
+        case.faults.iter().all(is_repeatable) && self.options.sequences > 1
     }
 
     /// Creates a shrinker for each new finding that has no culprit yet. Skips a finding if a control round without

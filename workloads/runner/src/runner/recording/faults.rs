@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use checker::history::Nanos;
 use nemesis::backend::lab::Lab;
@@ -37,6 +38,8 @@ pub(crate) struct Watch {
     recorder: Arc<Recorder>,
     live: Arc<Live>,
     in_force: Arc<Mutex<BTreeMap<FaultId, String>>>,
+    /// How often a fault has begun or ended.
+    pub(crate) changes: Arc<AtomicUsize>,
     /// Set to true when a node crashes.
     stop: Option<watch::Sender<bool>>,
     died: watch::Sender<Option<String>>,
@@ -49,6 +52,7 @@ impl Watch {
             recorder,
             live,
             in_force: Arc::default(),
+            changes: Arc::default(),
             stop,
             died: watch::Sender::new(None),
         }
@@ -153,6 +157,9 @@ impl Watch {
         self.live.say(&format!("{:>6.1} s  {line}", now.as_seconds()));
         if let Record::Crashed { node, .. } = record {
             self.node_failed(format!("{node} died"));
+        }
+        if matches!(record, Record::Applied(_) | Record::Undone(_)) {
+            self.changes.fetch_add(1, Ordering::Relaxed);
         }
         let mut in_force = self.in_force.lock();
         match record {

@@ -144,11 +144,9 @@ impl Run<'_> {
     pub(crate) fn plan(&self) -> Plan {
         let config = self.config;
         if config.workload == AnyWorkload::Exercise {
-            let faults = config
-                .families
-                .iter()
-                .flatten()
-                .map(nemesis::FaultSpec::label)
+            let faults = config.families.iter().flatten();
+            let faults = faults
+                .filter_map(|fault| Some(storm::components(fault).first()?.label()))
                 .collect();
             return Plan {
                 faults,

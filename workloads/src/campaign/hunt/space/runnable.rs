@@ -1,6 +1,7 @@
 //! Which of the user's and the built-in scenarios a hunt can run.
 
 use nemesis::FaultSpec;
+use ordeal_model::AnyWorkload;
 use ordeal_model::scenario::{FULL_DISK, PREFIX, built_in};
 use ordeal_runner::{Flag, RunSpec, Settings, simulates_disk};
 
@@ -11,6 +12,9 @@ use super::faults::{FaultSet, Runnable};
 pub(crate) fn add_scenarios(set: &mut FaultSet, spec: &RunSpec, config: &Settings) -> Vec<(String, String)> {
     let (system, mut refused) = (&config.system, Vec::new());
     let runnable = |name: &String, is_allowed: &dyn Fn(&FaultSpec) -> bool| {
+        if config.workload == AnyWorkload::Exercise {
+            return Err("with the exercise workload, only `workloads run` takes a scenario".to_owned());
+        }
         let mut spec = spec.clone();
         spec.give(Flag::Nemesis).nemesis = vec![format!("{PREFIX}{name}")];
         spec.give(Flag::Workload).workload = config.workload;

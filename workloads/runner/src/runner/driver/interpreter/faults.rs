@@ -17,6 +17,9 @@ use crate::config::storm::STEP_DOWN;
 use crate::runner::policy::sides::returning;
 use crate::runner::policy::takeover::Before;
 
+/// The time between two tries to undo a fault.
+const UNDO_AGAIN: Duration = Duration::from_millis(500);
+
 /// Whether a fault is an action that later steps need not wait for. A pod's deletion keeps the nemesis locked, which
 /// would otherwise take it for a crash.
 pub(in crate::runner::driver) fn runs_in_background(fault: &FaultSpec) -> bool {
@@ -216,7 +219,7 @@ impl Driver<'_> {
             if active.effect.is_some() {
                 stage.mark = Mark::new(self.now(), &self.run.observer);
             }
-            self.undo(active.id).await;
+            self.undo(active.id, stage.undo_within).await;
             if let Some(effect) = active
                 .effect
                 .filter(|_| !optional || self.run.observer.storm.lock().is_none())
@@ -226,11 +229,20 @@ impl Driver<'_> {
         }
     }
 
-    pub(super) async fn undo(&self, id: FaultId) {
-        let nemesis = self.run.nemesis.clone();
-        let undone = spawn_blocking(move || nemesis.lock().undo(id)).await;
-        if let Err(error) = undone.expect("the nemesis does not panic") {
-            tracing::warn!(%error, "cannot undo a fault; the final heal will try again");
+    /// Undoes a fault, with further tries for this long.
+    pub(super) async fn undo(&self, id: FaultId, within: Duration) {
+        let end = self.now() + within;
+        loop {
+            let nemesis = self.run.nemesis.clone();
+            let undone = spawn_blocking(move || nemesis.lock().undo(id)).await;
+            let Err(error) = undone.expect("the nemesis does not panic") else {
+                return;
+            };
+            if self.now() >= end {
+                tracing::warn!(%error, "cannot undo a fault; the final heal will try again");
+                return;
+            }
+            tokio::time::sleep(UNDO_AGAIN).await;
         }
     }
 }

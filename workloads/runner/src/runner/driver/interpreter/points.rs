@@ -125,7 +125,7 @@ impl Driver<'_> {
             match armed.trap {
                 Trap::Latch(latch, fault) => {
                     if let Some(id) = self.report(latch, *fault).await {
-                        self.undo(id).await;
+                        self.undo(id, Duration::ZERO).await;
                     }
                 }
                 saves @ Trap::Saves { .. } => {

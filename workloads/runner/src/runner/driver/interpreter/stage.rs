@@ -25,6 +25,8 @@ pub(in crate::runner::driver) struct Stage {
     pub(super) deadline: Duration,
     /// Seeds every random choice of its steps. Without it, each step has a seed of its own.
     pub(super) seed: Option<u64>,
+    /// How long the undoing of a fault is retried. After that, it is left to the final heal.
+    pub(in crate::runner::driver) undo_within: Duration,
     /// The nodes of each name that a step has given.
     names: BTreeMap<NodeId, Vec<NodeId>>,
     pub(super) active: Vec<Active>,

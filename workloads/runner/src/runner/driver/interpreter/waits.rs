@@ -5,6 +5,7 @@ use std::time::Duration;
 use nemesis::fault::script::{Condition, Step, Verb};
 use nemesis::fault::{Event, Trigger};
 use nemesis::{NodeId, Span, Target};
+use ordeal_model::AnyWorkload;
 
 use super::{Chosen, Driver, LOAD_ENDED, Mark, Stage};
 use crate::runner::policy::takeover::SHORTEST_GAP;
@@ -169,21 +170,31 @@ impl Driver<'_> {
     }
 
     /// Reads the latest keys through `nodes`. If no fault is active, first waits until the system serves again.
+    ///
+    /// The workload `exercise` has no reads, and only waits. Its dumps follow the last step.
     pub(super) async fn read_step(&mut self, stage: &mut Stage, nodes: &[NodeId]) -> Result<(), String> {
+        let has_reads = self.run.config.workload != AnyWorkload::Exercise;
         if stage.active.is_empty() {
-            let (limit, observer) = (self.pacing.recovery_limit(), &self.run.observer);
+            let limit = self.pacing.recovery_limit();
+            let observer = &self.run.observer;
+            let served = || {
+                if has_reads {
+                    observer.reads()
+                } else {
+                    observer.acknowledged()
+                }
+            };
             let is_ready = self.await_nodes(limit).await;
-            let reads = observer.reads();
-            if !is_ready
-                || !self
-                    .await_condition(stage, limit, || observer.reads() > reads)
-                    .await
-            {
-                return Err(format!("the nodes did not serve a read within {limit:.0?}"));
+            let earlier = served();
+            if !is_ready || !self.await_condition(stage, limit, || served() > earlier).await {
+                let request = if has_reads { "read" } else { "request" };
+                return Err(format!("the nodes did not serve a {request} within {limit:.0?}"));
             }
         }
-        *self.check.nodes.lock() = Some(self.places(nodes));
-        self.await_check().await;
+        if has_reads {
+            *self.check.nodes.lock() = Some(self.places(nodes));
+            self.await_check().await;
+        }
         stage.mark = Mark::new(self.now(), &self.run.observer);
         Ok(())
     }

@@ -594,6 +594,11 @@ impl<'a> Pacing<'a> {
         least.max(slowest.max(self.cluster.startup) * RECOVERY_FACTOR)
     }
 
+    /// How long an audit retries a request.
+    pub(crate) fn patience(&self) -> Duration {
+        self.recovery_limit() + self.margin
+    }
+
     /// Records that the system has passed an audit that took this long.
     pub(crate) fn audited(&mut self, took: Duration) {
         self.recovery.slowest_audit = self.recovery.slowest_audit.max(Some(took));
