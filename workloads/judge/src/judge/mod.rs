@@ -23,6 +23,7 @@ pub(crate) mod failure;
 pub(crate) mod findings;
 mod full_disk;
 mod incident;
+mod intermittent;
 mod interruptible;
 mod recovery;
 pub(crate) mod revision_order;
@@ -230,6 +231,8 @@ impl Checked<'_> {
             &self.coverage,
             &self.metadata.plan,
         ));
+        assessment
+            .add_doubts(intermittent::doubt(history, &self.conduct).filter(|_| self.exercised.is_none()));
         assessment.add_doubts(self.unread.iter().map(|why| DoubtKind::Unreadable.because(why)));
         if let Some(exercised) = &self.exercised {
             let (listed, own) = (assessment.listed_doubts(), exercised.doubts().into_iter());

@@ -332,7 +332,7 @@ fn storms_that_stall_get_only_their_share_of_the_time() {
 #[test]
 #[ignore = "needs FUSE"]
 fn pass_says_how_much_was_not_tested_and_the_table_agrees() {
-    let hunt = hunt("--system etcd").expect("valid");
+    let hunt = hunt("--system etcd --budget 5m").expect("valid");
     let all = first_tries_with(&hunt, |it| {
         it.observation.situations.insert(Situation::Failover, 1);
     });
@@ -1780,7 +1780,7 @@ fn storms_leave_out_what_is_excluded() {
 
 #[test]
 fn hunt_passes_only_after_its_classic_scenarios_and_a_failover() {
-    let hunt = hunt(RAFT).expect("valid");
+    let hunt = hunt(&format!("{RAFT} --budget 5m")).expect("valid");
     let sentence = |runs, failovers| {
         let past = simulate(&hunt, runs, |it| {
             it.observation

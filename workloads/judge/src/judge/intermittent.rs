@@ -1,0 +1,187 @@
+//! Notices an operation that, since a fault, works only now and then. An audit misses that, since one success is enough.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use checker::history::{History, Operation, Outcome};
+use ordeal_model::{Doubt, DoubtKind, ErrorCode, is_rejection, is_reply};
+
+use crate::analysis::Conduct;
+
+/// An operation is suspect if it has this many errors for each success, and has failed again after this many successes.
+const ERRORS_PER_SUCCESS: usize = 2;
+const FEWEST_RELAPSES: usize = 8;
+/// It must have had at most one error for this many successes before the first fault.
+const SUCCESSES_PER_ERROR: usize = 10;
+
+/// The responses of one node to one function, while it was known to serve their keys.
+#[derive(Default, Clone, Copy)]
+struct Tally<'a> {
+    successes: usize,
+    errors: usize,
+    /// How often an error followed a success.
+    relapses: usize,
+    error: &'a str,
+}
+
+impl<'a> Tally<'a> {
+    /// `responses` are from one time without faults. A key counts only once it has worked, since its shard may still be
+    /// recovering, and nothing counts after the last success, since another node may have taken over.
+    fn of(responses: &[Operation<'a>]) -> Self {
+        let end = responses.iter().rposition(is_success).map_or(0, |last| last + 1);
+        let mut tally = Self::default();
+        let mut served = BTreeSet::new();
+        let mut follows_success = false;
+        for response in &responses[..end] {
+            if is_success(response) {
+                served.insert(response.key());
+                tally.successes += 1;
+                follows_success = true;
+            } else if served.contains(&response.key()) {
+                tally.errors += 1;
+                tally.relapses += usize::from(follows_success);
+                tally.error = response.error().unwrap_or_default();
+                follows_success = false;
+            }
+        }
+        tally
+    }
+
+    fn add(&mut self, earlier: Self) {
+        self.successes += earlier.successes;
+        self.errors += earlier.errors;
+        self.relapses += earlier.relapses;
+        if self.error.is_empty() {
+            self.error = earlier.error;
+        }
+    }
+
+    fn is_suspect(&self) -> bool {
+        self.relapses >= FEWEST_RELAPSES && self.errors >= ERRORS_PER_SUCCESS * self.successes
+    }
+}
+
+fn is_success(operation: &Operation<'_>) -> bool {
+    operation.outcome() == Outcome::Ok
+}
+
+/// Whether the store responded with an error that no other client, and no other node's role, explains.
+fn is_error(operation: &Operation<'_>) -> bool {
+    let is_unexplained = |it: &str| is_reply(it) && !is_rejection(it) && ErrorCode::of(it).is_none();
+    operation.error().is_some_and(is_unexplained)
+}
+
+/// The times without an active fault, in nanoseconds. The first is that before any fault.
+fn calm_periods(conduct: &Conduct) -> Vec<Range<u64>> {
+    let applied = conduct.faults.iter().filter(|it| it.applied);
+    let mut faults = Vec::from_iter(applied.map(|it| (it.from_ns, it.to_ns.unwrap_or(u64::MAX))));
+    faults.sort_unstable();
+    let mut periods = Vec::new();
+    let mut healed = 0;
+    for (from, to) in faults {
+        if from >= healed {
+            periods.push(healed..from);
+        }
+        healed = healed.max(to);
+    }
+    periods.push(healed..u64::MAX);
+    periods
+}
+
+pub(super) fn doubt(history: &History, conduct: &Conduct) -> Option<Doubt> {
+    let periods = calm_periods(conduct);
+    let mut responses = BTreeMap::<(&str, &str), Vec<Vec<Operation<'_>>>>::new();
+    for operation in history.operations().filter(|it| is_success(it) || is_error(it)) {
+        let place = periods.partition_point(|it| it.start <= operation.invoked_at().0) - 1;
+        if operation
+            .completed_at()
+            .is_some_and(|at| at.0 < periods[place].end)
+        {
+            let subject = (operation.f(), operation.node().unwrap_or("a node"));
+            let of_subject = (responses.entry(subject)).or_insert_with(|| vec![Vec::new(); periods.len()]);
+            of_subject[place].push(operation);
+        }
+    }
+    let was_reliable = |f: &str| {
+        let mut before = Tally::default();
+        for (_, by_period) in responses.iter().filter(|((other, _), _)| *other == f) {
+            before.add(Tally::of(&by_period[0]));
+        }
+        before.errors * SUCCESSES_PER_ERROR <= before.successes
+    };
+    for ((f, node), by_period) in &responses {
+        let mut since = Tally::default();
+        for period in by_period[1..].iter().rev() {
+            since.add(Tally::of(period));
+            if since.is_suspect() && was_reliable(f) {
+                return Some(DoubtKind::Unconfirmed.because(format!(
+                    "since a fault, {f} at {node} works only now and then: with no fault active, {} of {} requests \
+                     failed, such as with: {}. See its log. If the store is overloaded, lower --rate",
+                    since.errors,
+                    since.errors + since.successes,
+                    since.error
+                )));
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::analysis::FaultRecord;
+
+    /// Whether a run is doubted in which a fault lasts from request 100 to 200, and `works` gets each request's number.
+    fn is_doubted(works: impl Fn(u64) -> bool, error: &str) -> bool {
+        let mut text = "{\"ordeal\":1,\"model\":\"kv\"}\n".to_owned();
+        for number in 0..600 {
+            let kinds = ["invoke", if works(number) { "ok" } else { "fail" }];
+            for (index, kind) in (2 * number..).zip(kinds) {
+                let key = format!("k{}", number % 7);
+                let mut event = json!({"index": index, "time": index, "process": 0, "type": kind, "f": "set", "key": key, "value": number, "node": "n1"});
+                if kind == "fail" {
+                    event["error"] = error.into();
+                }
+                text += &format!("{event}\n");
+            }
+        }
+        let history = History::read(text.as_bytes(), None, &Default::default()).expect("a history");
+        let fault = FaultRecord {
+            nodes: BTreeSet::new(),
+            kind: "kill".into(),
+            family: "kill".into(),
+            description: String::new(),
+            from_ns: 200,
+            to_ns: Some(400),
+            applied: true,
+            bit: true,
+            seen: String::new(),
+            healed: true,
+            seen_healed: String::new(),
+        };
+        let conduct = Conduct {
+            faults: vec![fault],
+            ..Conduct::default()
+        };
+        doubt(&history, &conduct).is_some()
+    }
+
+    #[test]
+    fn operation_that_mostly_fails_since_a_fault_is_doubted() {
+        assert!(is_doubted(|it| it < 100 || it % 10 == 0, "500 bad descriptor"));
+    }
+
+    #[test]
+    fn usual_errors_a_slow_shard_a_new_leader_and_timeouts_are_not() {
+        assert!(!is_doubted(|it| it % 10 == 0, "500 busy"));
+        assert!(!is_doubted(
+            |it| !(100..550).contains(&it) || it % 7 == 0,
+            "503 shard is loading"
+        ));
+        assert!(!is_doubted(|it| !(230..=590).contains(&it), "503 not the leader"));
+        assert!(!is_doubted(|it| it < 100 || it % 10 == 0, "timeout"));
+    }
+}
