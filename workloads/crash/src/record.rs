@@ -10,7 +10,7 @@ use nemesis::backend::lab::CallKind;
 use ordeal_cluster::Boot;
 use ordeal_judge::ExitLog;
 use ordeal_judge::crash_state::{Observed, Past, Seen, Unusable, change};
-use ordeal_model::{Durability, Invocation, Outcome};
+use ordeal_model::{Durability, ErrorCode, Invocation, Outcome};
 use tokio::sync::Notify;
 
 use super::barrier::Barrier;
@@ -530,7 +530,13 @@ impl Recorder<'_, '_> {
                 load.results.push(value.unwrap_or_default());
             }
             Outcome::Info { error } => {
-                load.failure = Some(format!("the outcome of a `{f}` is unknown: {error}"));
+                let advice = match ErrorCode::of(&error) {
+                    Some(ErrorCode::Unmatched) => {
+                        ". If such a write has no effect, give that response the outcome `fail`"
+                    }
+                    _ => "",
+                };
+                load.failure = Some(format!("the outcome of a `{f}` is unknown: {error}{advice}"));
             }
             refusal => {
                 let error = if let Outcome::Fail { error } = &refusal {

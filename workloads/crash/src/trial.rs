@@ -75,5 +75,11 @@ fn store(
         ..RunMetadata::default()
     };
     metadata.into_header(&mut header);
-    promise.store(&group.violation, &timing, header, &dir.join("history.jsonl"))
+    promise.store(
+        &group.violation,
+        &group.signature,
+        &timing,
+        header,
+        &dir.join("history.jsonl"),
+    )
 }

@@ -167,6 +167,7 @@ fn a_write_that_stays_in_memory_needs_only_a_kill() {
         out.contains(finding["effect"].as_str().expect("a clause")),
         "{out}"
     );
+    assert!(out.contains("Signature: lost-write needs kill"), "{out}");
     // The verdict comes from the folder: a weaker promise there allows the loss.
     let history = Path::new(trial).join("history.jsonl");
     let weaker = (fs::read_to_string(&history).expect("written"))

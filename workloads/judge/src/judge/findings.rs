@@ -363,7 +363,7 @@ impl FindingCollector<'_> {
             nearest_faults: nearest.map(|it| fault_kind(&it.family).to_owned()).collect(),
             lost_files: self.lost_files(to, &finding.messages),
         };
-        if finding.circumstances.faults.is_empty() {
+        if finding.circumstances.faults.is_empty() && finding.signature.needs.is_none() {
             finding.signature = finding.signature.needing([]);
         }
         finding.accept(self.run.known);

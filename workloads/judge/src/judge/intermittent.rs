@@ -67,7 +67,10 @@ fn is_success(operation: &Operation<'_>) -> bool {
 
 /// Whether the store responded with an error that no other client, and no other node's role, explains.
 fn is_error(operation: &Operation<'_>) -> bool {
-    let is_unexplained = |it: &str| is_reply(it) && !is_rejection(it) && ErrorCode::of(it).is_none();
+    let is_unexplained = |error: &str| match ErrorCode::of(error) {
+        None => is_reply(error) && !is_rejection(error),
+        Some(code) => code == ErrorCode::Unmatched,
+    };
     operation.error().is_some_and(is_unexplained)
 }
 
@@ -171,7 +174,9 @@ mod tests {
 
     #[test]
     fn operation_that_mostly_fails_since_a_fault_is_doubted() {
-        assert!(is_doubted(|it| it < 100 || it % 10 == 0, "500 bad descriptor"));
+        for error in ["500 bad descriptor", "no rule matches: 500 bad descriptor"] {
+            assert!(is_doubted(|it| it < 100 || it % 10 == 0, error), "{error}");
+        }
     }
 
     #[test]

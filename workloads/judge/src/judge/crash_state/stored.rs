@@ -2,7 +2,7 @@
 //!
 //! Its history has the writes before the crash. The header has the promise, and what was seen after the crash.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -33,6 +33,8 @@ pub struct Timing<'a> {
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
+    /// The faults that the state needs, which the history does not have.
+    needs: Option<BTreeSet<String>>,
     durability: Durability,
     rule: StoredRule,
     batches: Vec<Range<usize>>,
@@ -136,10 +138,11 @@ impl From<StoredSeen> for Seen {
 }
 
 impl Promise<'_> {
-    /// Writes the history that shows how `violation` breaks this promise. `header` may describe the test.
+    /// Writes the history that shows how `violation`, whose bug has `signature`, breaks this promise. `header` may describe the test.
     pub fn store(
         &self,
         violation: &Violation,
+        signature: &Signature,
         timing: &Timing<'_>,
         mut header: Header,
         path: &Path,
@@ -152,6 +155,7 @@ impl Promise<'_> {
             .take(past.writes.len())
             .skip(past.acknowledged);
         let stored = Stored {
+            needs: signature.needs.clone(),
             durability: self.durability,
             rule: match self.rule {
                 Rule::KeyValue => StoredRule::KeyValue,
@@ -261,7 +265,7 @@ impl Rejudged {
         let end = times.max().unwrap_or_default();
         Ok(Some(Self {
             check: check(violation.is_some(), history.len(), began.elapsed()),
-            incident: violation.map(|it| incident(&it, end)),
+            incident: violation.map(|it| incident(&it, stored.needs, end)),
         }))
     }
 }
@@ -279,10 +283,11 @@ fn check(is_violated: bool, operations: usize, elapsed: Duration) -> DumpCheck {
     }
 }
 
-fn incident(violation: &Violation, at: Nanos) -> Incident {
+fn incident(violation: &Violation, needs: Option<BTreeSet<String>>, at: Nanos) -> Incident {
     let name = violation.symptom.name();
     let words = violation.check.as_ref().map_or("", |check| &check.words);
-    let signature = Signature::new(&name).at(violation.request.as_deref().unwrap_or_default());
+    let mut signature = Signature::new(&name).at(violation.request.as_deref().unwrap_or_default());
+    signature.needs = needs;
     let headline = format!("A crash state fails: {}", violation.symptom.label());
     let facts = vec![(at, violation.text.clone())];
     let mut incident = Incident::named(name, headline, violation.text.clone(), facts);
