@@ -97,8 +97,8 @@ pub struct CrashArgs {
     /// Comma-separated faults to leave out, as `except` in `[scope]` does
     #[arg(long, value_delimiter = ',', value_name = "FAULT,...")]
     pub except: Vec<String>,
-    /// Time that the store may take to recover, as for `run`
-    #[arg(long, value_name = "TIME[..TIME]")]
+    /// The second time is the recovery limit, as for `run`: with 1s..90s, a start may take 90s
+    #[arg(long, value_name = "TIME..TIME")]
     #[serde(with = "text")]
     pub recovery: Option<DurationRange>,
     /// Consistency model to check, as for `run`

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use checker::history::{History, Operation, Outcome};
-use ordeal_model::{Doubt, DoubtKind, ErrorCode, is_rejection, is_reply};
+use ordeal_model::{Doubt, DoubtKind, ErrorCode, REQUEST, is_rejection, is_reply};
 
 use crate::analysis::Conduct;
 
@@ -26,7 +26,8 @@ struct Tally<'a> {
 
 impl<'a> Tally<'a> {
     /// `responses` are from one time without faults. A key counts only once it has worked, since its shard may still be
-    /// recovering, and nothing counts after the last success, since another node may have taken over.
+    /// recovering, and nothing counts after the last success, since another node may have taken over. The keys of
+    /// `exercise` are too short-lived for the first condition.
     fn of(responses: &[Operation<'a>]) -> Self {
         let end = responses.iter().rposition(is_success).map_or(0, |last| last + 1);
         let mut tally = Self::default();
@@ -37,7 +38,7 @@ impl<'a> Tally<'a> {
                 served.insert(response.key());
                 tally.successes += 1;
                 follows_success = true;
-            } else if served.contains(&response.key()) {
+            } else if served.contains(&response.key()) || response.f() == REQUEST && !served.is_empty() {
                 tally.errors += 1;
                 tally.relapses += usize::from(follows_success);
                 tally.error = response.error().unwrap_or_default();
@@ -71,7 +72,9 @@ fn is_error(operation: &Operation<'_>) -> bool {
         None => is_reply(error) && !is_rejection(error),
         Some(code) => code == ErrorCode::Unmatched,
     };
-    operation.error().is_some_and(is_unexplained)
+    // `exercise` records every error response as a refusal.
+    let is_refused = operation.f() == REQUEST && operation.outcome() == Outcome::Fail;
+    is_refused || operation.error().is_some_and(is_unexplained)
 }
 
 /// The times without an active fault, in nanoseconds. The first is that before any fault.

@@ -231,8 +231,7 @@ impl Checked<'_> {
             &self.coverage,
             &self.metadata.plan,
         ));
-        assessment
-            .add_doubts(intermittent::doubt(history, &self.conduct).filter(|_| self.exercised.is_none()));
+        assessment.add_doubts(intermittent::doubt(history, &self.conduct));
         assessment.add_doubts(self.unread.iter().map(|why| DoubtKind::Unreadable.because(why)));
         if let Some(exercised) = &self.exercised {
             let (listed, own) = (assessment.listed_doubts(), exercised.doubts().into_iter());
