@@ -14,6 +14,10 @@ pub(super) const SHORT_HELP: ShortHelp = ShortHelp {
             "system budget jobs seed except workload nemesis nodes consistency known-bug keep-going no-reduce fresh simulate bug store",
         ),
         (
+            "crash",
+            "system workload scenario run check setup errors budget nodes seed skip-creation bug known-bug replay store",
+        ),
+        (
             "soak",
             "system runs jobs budget stop-on-first workload nemesis time-limit nodes seed known-bug no-reduce fresh store",
         ),

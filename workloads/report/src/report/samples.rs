@@ -479,7 +479,10 @@ impl ReportInput<'_> {
         let violation = super::counterexample::counterexample(self).map(|found| anomaly_name(found.anomaly));
         let anomalies = self.run.anomalies.iter().map(|it| &it.kind);
         let findings = violation.iter().chain(anomalies).map(|it| {
-            serde_json::from_value(serde_json::json!({"signature": Signature::new(it)})).expect("a finding")
+            let mut finding: ordeal_judge::Finding =
+                serde_json::from_str(r#"{"signature": "crash"}"#).expect("a finding");
+            finding.signature = Signature::new(it);
+            finding
         });
         let doubts = self.run.doubts.iter().map(|it| DoubtKind::Legacy.because(it));
         Assessment::new(
