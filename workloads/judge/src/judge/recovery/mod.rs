@@ -133,11 +133,15 @@ pub(super) fn has_failed_audit(history: &History) -> bool {
     audits(history).any(|(_, it)| !it.failures.is_empty())
 }
 
-/// What a control did not recover from. `None` if it ended before it could tell.
+/// What a control did not recover from. `None` if it ended before it could tell, or if nothing ever worked in it.
 pub fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
     let Some((_, audit)) = audits(history).find(|(_, it)| it.is_last) else {
         return lasting_errors_of_exercise(history);
     };
+    // An audit repeats only what has worked, so one without requests shows nothing.
+    if audit.requests == 0 {
+        return None;
+    }
     let requests = audit.failures.iter().map(FailingRequest::stall);
     Some(requests.chain(unfinished_work(history)).collect())
 }

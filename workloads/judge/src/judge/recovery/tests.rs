@@ -320,3 +320,19 @@ fn stored_stalls_of_exercise_keep_their_signatures() {
         assert_eq!(has_stalls_without_control(&history), !has_had_control);
     }
 }
+
+#[test]
+fn control_in_which_nothing_worked_cannot_tell() {
+    for (requests, expected) in [(0, None), (1, Some(Vec::new()))] {
+        let audit = serde_json::json!({
+            "event": "audit", "is_last": true, "lasted_ms": 1, "limit_ms": 60_000, "requests": requests,
+            "widths": {}, "failures": [],
+        });
+        let event = serde_json::json!({
+            "index": 0, "time": 0, "process": "nemesis", "type": "info", "f": "audit", "value": audit,
+        });
+        let text = format!("{{\"ordeal\":1,\"model\":\"kv\"}}\n{event}\n");
+        let history = History::read(text.as_bytes(), None, &Default::default()).expect("a history");
+        assert_eq!(lasting_errors(&history), expected, "{requests}");
+    }
+}
