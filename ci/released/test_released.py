@@ -375,10 +375,13 @@ class Released(unittest.TestCase):
 
         journal.write_text("".join([own, *trials]))
         code, output = hunt(folder, count)
-        # That release passed it without two of the classic scenarios.
+        # That release passed it without a checklist.
         self.assertEqual(code, 2, output)
-        self.assertIn("no conclusive run: restart, lull", output)
+        self.assertIn("the checklist is not complete", output)
         found = json.loads(summary.read_text())
+        # The changelog says that `checklist` replaces these.
+        for name in ("reach", "behaviours", "coverage"):
+            stored.pop(name, None)
         self.assertEqual(sorted(fields(stored) - fields(found)), [], "hunt.json has lost these fields")
         for name in ("runs", "operations", "workloads", "scenarios", "nodes", "faults"):
             self.assertEqual(found[name], stored[name], name)

@@ -12,6 +12,9 @@ use ordeal_runner::text::Text;
 use ordeal_runner::{duration, text};
 use serde::{Deserialize, Serialize};
 
+/// Without `--budget`, the states that a pass requires may take this long.
+pub const LONGEST: Duration = Duration::from_secs(600);
+
 /// The flags that do not apply to a command.
 const OF_SYSTEMS: [&str; 12] = [
     "except",
@@ -57,7 +60,7 @@ pub struct CrashArgs {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), value_name = "N")]
     pub writes: Option<u32>,
     /// Time for checking states. It includes the recording of a cluster, and the growth of a load. Default: 1m, or up
-    /// to 10m for the trials that a pass of a cluster requires
+    /// to 10m for the states that a pass requires
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub budget: Option<Duration>,
     /// Number of nodes, which all fail at the same instant. Default: the smallest cluster that the system allows
@@ -128,6 +131,14 @@ impl CrashArgs {
 
     pub(super) fn budget(&self) -> Duration {
         self.budget.unwrap_or(Duration::from_secs(60))
+    }
+
+    /// How long it may go on for the states that a pass requires.
+    pub(super) fn required_time(&self) -> Duration {
+        match self.budget {
+            Some(_) => Duration::ZERO,
+            None => self.within.map_or(LONGEST, |it| it.min(LONGEST)),
+        }
     }
 
     /// The command line that repeats this exploration.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use nemesis::disk::{Deviation, Trace};
+use ordeal_judge::checklist::{Checklist, Topic};
 use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::Doubt;
 use parking_lot::{Mutex, RwLock};
@@ -39,6 +40,8 @@ pub(super) struct Plan<'a> {
     pub(super) seed: u64,
     pub(super) started: Instant,
     pub(super) deadline: Instant,
+    /// Until when the states that a pass requires may go on, if that is after the deadline.
+    pub(super) required_until: Instant,
     pub(super) interrupted: &'a AtomicBool,
     /// When a hunt's time for the search and the stacks ends. The diagnosis of a failure may outlast it.
     pub(super) limit: Option<Instant>,
@@ -81,6 +84,8 @@ pub(super) struct Explored {
     /// The number of kinds of point or error that a pass requires, and those that were not checked.
     pub(super) kinds: usize,
     pub(super) kinds_unchecked: Vec<String>,
+    /// The items, as far as the states that were checked decide them.
+    pub(super) checklist: Checklist,
     /// With `--errors`, how often each fault was injected.
     pub(super) injected: Option<BTreeMap<&'static str, usize>>,
     /// For a cluster: what was checked in each situation.
@@ -233,7 +238,19 @@ impl<'a> Explorer<'a> {
         let untorn = (points.tears.iter()).filter(|point| !explored.torn_points.contains(point));
         let mut kinds_unchecked = Vec::from_iter(unchecked.map(|point| kind(timeline, *point)));
         kinds_unchecked.extend(untorn.map(|point| format!("a torn {}", kind(timeline, *point))));
+        let mut checklist = Checklist::default();
+        checklist.tick(Topic::CrashStates.item());
+        if self.plan.profile.durability == ordeal_model::Durability::Acknowledged {
+            for write in explored
+                .points
+                .iter()
+                .flat_map(|it| timeline.acknowledged_writes(*it))
+            {
+                checklist.tick(self.plan.profile.kept().of(write));
+            }
+        }
         Explored {
+            checklist,
             kinds: points.representatives.len() + points.tears.len(),
             kinds_unchecked,
             recoveries_left: explored.recoveries_left + self.survived.into_inner().values().flatten().count(),
@@ -255,14 +272,19 @@ impl<'a> Explorer<'a> {
                     .all(|point| explored.points.contains(point))
                 && (self.plan.points.tears.iter()).all(|point| explored.torn_points.contains(point))
         };
-        Instant::now() > self.plan.deadline
+        Instant::now() > self.plan.deadline && (!self.may_go_on() || has_covered(0))
             || self.is_stopped()
             || self.plan.enough.is_some_and(has_covered)
             || self.plan.stops_at_finding && has_covered(0) && self.has_new_finding()
     }
 
+    /// Whether a pass is still possible, and has time beyond the deadline.
+    fn may_go_on(&self) -> bool {
+        Instant::now() < self.plan.required_until && !self.has_new_finding()
+    }
+
     fn may_reduce(&self) -> bool {
-        Instant::now() < self.reduce_until && !self.is_stopped()
+        (Instant::now() < self.reduce_until || self.may_go_on()) && !self.is_stopped()
     }
 
     fn is_stopped(&self) -> bool {

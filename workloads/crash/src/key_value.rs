@@ -1,4 +1,4 @@
-//! The built-in load: sets, appends, deletes and transactions on a few keys, with values that cross pages.
+//! The built-in load: sets, appends, deletes, swaps and transactions on a few keys, with values that cross pages.
 
 use anyhow::Result;
 use checker::history::Value;
@@ -15,9 +15,11 @@ const KEYS: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "list", "later"];
 /// How many of the [`KEYS`], from the first, are set and deleted.
 const REGISTERS: usize = 6;
 /// The steps, one letter each: `s` and `S` set a small or a large value, `t` and `T` are transactions of small or large
-/// values, `a` appends, `d` deletes, `m` runs maintenance, `r` reopens and `k` kills. Each kind of write follows each
+/// values, `a` appends, `d` deletes, `c` swaps the value of the `s` before it, `e` creates a key, `m` runs maintenance, `r` reopens and `k` kills. Each kind of write follows each
 /// kind of maintenance or restart, and writes go to both a new and a reused log.
-const SCRIPT: &str = "sSsaTdt m sSaT r sSta m Tsd m sS k saT m s r";
+const SCRIPT: &str = "sSsaTdt m sSaT r sSta m Tsd m sS k saT m sce r";
+/// The numbers that make values unique, for each step. A transaction needs several.
+const NUMBERS_PER_STEP: usize = 10;
 /// The writes of the growth, repeated. `N` gives a new key a large value. Most bytes become garbage, which stores compact.
 const GROWTH: &[u8] = b"NSTNSd";
 /// Of the keys other than [`KEYS`], this many of the newest are read, and as many of the older ones.
@@ -61,6 +63,14 @@ impl KeyValue {
         });
         match letter {
             'n' | 'N' => Invocation::new("set", format!("k{number}"), self.value(number, is_large, rng)),
+            'c' => {
+                let values = [number - NUMBERS_PER_STEP, number].map(|it| Value::Int(it as i64));
+                Invocation::new("cas", key(REGISTERS - 1), Value::List(values.into()))
+            }
+            'e' => {
+                let values = [Value::Nil, Value::Int(number as i64)];
+                Invocation::new("cas", format!("k{number}"), Value::List(values.into()))
+            }
             'a' if self.has("append") && self.has_strings => {
                 Invocation::new("append", "list", Value::from(format!("{number},")))
             }
@@ -93,11 +103,13 @@ impl Workload for KeyValue {
         let (mut rng, mut turns) = (self.rng(0), 0..);
         let step = |(place, letter): (usize, char)| match letter {
             'm' => self.has("maintain").then_some(Step::Maintain),
+            'c' if !self.has("cas") => None,
+            'e' if !self.has("create") => None,
             'r' => Some(Step::Reopen),
             'k' => Some(Step::Kill),
             _ => Some(Step::Write(self.write(
                 letter,
-                place * 10 + 1,
+                place * NUMBERS_PER_STEP + 1,
                 turns.next()?,
                 &mut rng,
             ))),
@@ -116,7 +128,7 @@ impl Workload for KeyValue {
     }
 
     fn is_idempotent(&self, write: &Invocation) -> bool {
-        write.f != "append"
+        !matches!(write.f, "append" | "cas")
     }
 
     fn growth(&self, number: usize) -> Option<Invocation> {

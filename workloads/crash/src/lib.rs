@@ -59,9 +59,9 @@ use ordeal_runner::TerminationSignals;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
-pub use args::CrashArgs;
+pub use args::{CrashArgs, LONGEST};
+pub use cluster::NO_SCENARIO;
 use cluster::Setup;
-pub use cluster::{LONGEST, NO_SCENARIO};
 use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
 use explore::{Explored, Explorer, LOG_LINES, Plan};
@@ -247,6 +247,7 @@ impl Crash {
             seed: args.seed,
             started,
             deadline: Instant::now() + args.budget().saturating_sub(spent),
+            required_until: started + args.required_time(),
             interrupted: &interrupted,
             limit: args.within.and_then(|time| started.checked_add(time)),
             enough: args.enough,

@@ -74,6 +74,9 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
         "<p>{} <a href=\"calls.txt\">All calls</a></p>",
         Escaped(results.coverage())
     );
+    if results.findings.is_empty() {
+        body += &ordeal_report::checklist_html(&results.checklist);
+    }
     for situation in &results.by_situation {
         let _ = writeln!(body, "<p>{}</p>", Escaped(situation.to_string()));
     }

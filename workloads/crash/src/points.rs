@@ -22,7 +22,7 @@ pub(super) const PAGE: usize = 4096;
 pub(super) struct Points {
     /// The points, in an order that alternates between situations, so that even a short budget reaches the rare ones.
     pub(super) order: Vec<usize>,
-    /// The points that a pass requires: the first of each [`kind`] and each of its [`exposures`]. Responses come first,
+    /// The points that a pass requires: the first of each [`kind`], of its [`exposures`] and of its writes. Responses come first,
     /// and then the other points that have an exposure.
     pub(super) representatives: Vec<usize>,
     /// The points whose torn states a pass requires: the first write to each kind of file that can tear.
@@ -103,7 +103,13 @@ impl Points {
         let (exposures, mut kinds) = (exposures(timeline), BTreeSet::new());
         // A store that reorganises its files by itself may run other code than it does on request.
         points.retain(|(point, situation)| {
-            kinds.insert((kind(timeline, *point), exposures.get(point), situation.has_grown))
+            let writes = timeline.acknowledged_writes(*point);
+            kinds.insert((
+                kind(timeline, *point),
+                exposures.get(point),
+                situation.has_grown,
+                writes,
+            ))
         });
         let mut representatives = Vec::from_iter(points.into_iter().map(|(point, _)| point));
         representatives

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use nemesis::disk::{Rules, Trace};
+use ordeal_judge::checklist::{Checklist, State, Topic};
 use ordeal_judge::crash_state::{Symptom, Violation};
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +54,7 @@ pub struct Summary {
     pub inconclusive: Option<String>,
     /// The reasons why the result is inconclusive, each with its kind.
     reasons: Vec<Doubt>,
+    pub checklist: Checklist,
     pub arguments: Vec<String>,
     pub headline: String,
     pub system: String,
@@ -306,6 +308,7 @@ impl Summary {
             headline,
             exit_code: Some(assessment.grade().exit_code()),
             reasons: assessment.doubts().to_vec(),
+            checklist: checklist(explored, &assessment),
             inconclusive,
             fingerprint: context.fingerprint.clone(),
             situations: situations(context.plan, explored),
@@ -404,6 +407,9 @@ impl Summary {
                 let _ = writeln!(text, "   reproduce with: {}", finding.command("crash --replay"));
             }
             let _ = writeln!(text, "   check a fix with: {}", finding.command("replay"));
+        }
+        if self.verdict != Verdict::Invalid {
+            let _ = write!(text, "\n{}", self.checklist.text());
         }
         let _ = writeln!(text, "\n{}", self.coverage());
         for situation in &self.by_situation {
@@ -511,12 +517,35 @@ fn reaction(finding: &FailureGroup) -> Option<String> {
     Some(format!("After the error, {}.{loss}", end.trim_end_matches('.')))
 }
 
+/// A doubt that no open item explains leaves all items open.
+fn checklist(explored: &Explored, assessment: &Assessment) -> Checklist {
+    let mut checklist = explored.checklist.clone();
+    if checklist.lines().is_empty() {
+        checklist.tick(
+            explored
+                .injected
+                .as_ref()
+                .map_or(Topic::CrashStates, |_| Topic::DiskErrors)
+                .item(),
+        );
+    }
+    let has_open_items = !checklist.items(State::Open).is_empty();
+    let is_explained =
+        |it: &&Doubt| has_open_items && matches!(it.kind, DoubtKind::OutOfTime | DoubtKind::SituationMissed);
+    if let Some(doubt) = assessment.doubts().iter().find(|it| !is_explained(it)) {
+        for item in checklist.items(State::Done) {
+            checklist.reopen(item, doubt.message.clone());
+        }
+    }
+    checklist
+}
+
 /// Why the absence of findings is not a pass.
 fn doubts(context: &Context<'_>, explored: &Explored) -> Vec<Doubt> {
     let is_interrupted = context.plan.interrupted.load(Relaxed);
     let mut doubts = explored.doubts.clone();
     if let Some(failure) = &context.plan.timeline.recording.load.failure {
-        doubts.push(DoubtKind::CutShort.because(format!("the load ended early: {failure}")));
+        doubts.push(DoubtKind::Unconfirmed.because(format!("the load ended early: {failure}")));
     }
     if let Some(exit) = &context.plan.timeline.recording.load.failed_stop {
         doubts.push(DoubtKind::SuspectExit.because(format!("when the store was asked to stop, {exit}")));
@@ -569,7 +598,7 @@ fn shortfall(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
                 "the load did not repeat that call",
             ),
             Some(_) => (DoubtKind::OutOfTime, "disk error", "increase --budget"),
-            None => (DoubtKind::OutOfTime, "crash point", "increase --budget"),
+            None => (DoubtKind::OutOfTime, "crash point", "omit or increase --budget"),
         };
         kind.because(format!(
             "{left} of {all} kinds of {what} were not checked, such as after {first}; {advice}"

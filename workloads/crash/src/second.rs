@@ -73,6 +73,7 @@ impl SecondFailures {
         let second = Explorer::new(Plan {
             timeline: &timeline,
             points: &points,
+            required_until: now,
             deadline: now + plan.deadline.saturating_duration_since(now) / SLICE + state.limit(),
             enough: None,
             ..plan

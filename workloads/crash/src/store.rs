@@ -9,6 +9,7 @@ use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::embedded_host::{NOT_RUNNING, RESET};
 use ordeal_cluster::{Boot, Client, Exerciser, Restartable, act};
+use ordeal_judge::Debt;
 use ordeal_judge::crash_state::{Observed, Read, Recovery, Unusable};
 use ordeal_model::{Clients, DUMP, Dump, Invocation, Outcome, System};
 use ordeal_runner::is_in_scope;
@@ -46,6 +47,8 @@ pub(super) struct Store<'a> {
     pub(super) actions: &'a [String],
     /// The member that gets the next request.
     place: usize,
+    /// The failed attempts since this was last reset.
+    failures: u32,
     /// Whether the fork server is still running after it has killed the store's program.
     is_parked: bool,
 }
@@ -79,6 +82,7 @@ impl<'a> Store<'a> {
             actions: &[],
             runtime,
             place: 0,
+            failures: 0,
             is_parked: false,
         })
     }
@@ -133,10 +137,10 @@ impl<'a> Store<'a> {
         } else {
             self.workload.further_writes()
         };
-        let written = first.clone().and_then(|_| {
+        let written = (first.clone()).and_then(|_| {
             writes
                 .iter()
-                .try_for_each(|write| self.send(Request::Idempotent(write), deadline).map(drop))
+                .try_for_each(|write| self.write_reliably(write, deadline))
         });
         let is_refused = first.is_ok() && written.as_ref().is_err_and(|why| !why.has_exited);
         self.kill(start, written.as_ref().err(), limit)?;
@@ -180,7 +184,7 @@ impl<'a> Store<'a> {
         let is_refused = self.set_up(within).is_ok()
             && writes.iter().any(|write| {
                 let deadline = Instant::now() + state.generous_limit();
-                self.send(Request::Idempotent(write), deadline).is_err()
+                self.write_reliably(write, deadline).is_err()
             });
         let is_running = self.cluster.exit().is_none();
         self.cluster.kill()?;
@@ -354,6 +358,26 @@ impl<'a> Store<'a> {
         }
     }
 
+    /// Repeats a write until its successes have made up for its failures, as an audit does. A write that is not
+    /// idempotent may take effect several times.
+    fn write_reliably(&mut self, write: &Invocation, deadline: Instant) -> Result<(), Unusable> {
+        let (mut debt, mut pause) = (Debt::default(), Duration::ZERO);
+        loop {
+            self.failures = 0;
+            self.send(Request::Idempotent(write), deadline)?;
+            debt.add_failures(self.failures);
+            debt.add_success();
+            if debt.is_paid() {
+                return Ok(());
+            }
+            // The store may limit its rate.
+            if self.failures > 0 {
+                std::thread::sleep(pause);
+                pause = (pause * 2).clamp(PAUSES.1, Duration::from_secs(1));
+            }
+        }
+    }
+
     /// Repeats a request until it succeeds, a node exits or the time is up.
     fn send(&mut self, request: Request<'_>, deadline: Instant) -> Result<Value, Unusable> {
         let (started, mut last, mut is_set_up) = (Instant::now(), "no response".to_owned(), false);
@@ -394,6 +418,7 @@ impl<'a> Store<'a> {
                 });
             }
             last = error;
+            self.failures += 1;
             if !matches!(request, Request::Ready(_)) {
                 self.next_node();
             }

@@ -10,6 +10,7 @@ use anyhow::{Result, anyhow};
 use nemesis::backend::lab::LabHandle;
 use nemesis::disk::{Image, Rules, Trace};
 use ordeal_cluster::Restartable;
+use ordeal_judge::checklist::Topic;
 use ordeal_judge::crash_state::{Failure, Rule, Violation};
 use ordeal_judge::{ExitLog, Finding, failed_check_in};
 use ordeal_model::{Durability, KnownBug, RunDir, System};
@@ -35,6 +36,16 @@ pub(super) struct Profile {
     /// The system's own faults, which a known bug may name.
     pub(super) actions: Vec<String>,
     pub(super) is_server: bool,
+}
+
+impl Profile {
+    /// The topic of the writes that its crash states read back.
+    pub(super) fn kept(&self) -> Topic {
+        match self.except.iter().any(|it| it == "power-failure") {
+            true => Topic::KeptAfterKill,
+            false => Topic::KeptAfterPowerFailure,
+        }
+    }
 }
 
 /// Where a subject runs.

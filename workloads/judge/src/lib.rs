@@ -12,6 +12,7 @@ mod logs;
 pub mod results;
 mod verdict;
 
+pub use analysis::audit::Debt;
 pub use analysis::balances::{Discrepancy, WrongBalance};
 pub use analysis::disk_loss::{FileLoss, LossKind};
 pub use analysis::events::{DISK_FULL, LAST_CALLS};
@@ -36,7 +37,8 @@ pub use judge::findings::CheckedRun;
 pub use judge::{
     Baseline, Check, Checked, DIFFERENT_ADDRESSES, DumpCheck, Exercised, FATAL_LOG, FEWEST_FAILURES,
     HAS_CONTROLS, Incident, Judgement, KnownBugRequest, NOT_CHECKED, Request, Run, crash_state,
-    failed_check_in, gave_up, incidents, is_about_io, lasting_errors, may_be_known, undecided, violation,
+    failed_check_in, gave_up, incidents, is_about_io, lasting_errors, may_be_known, never_served, undecided,
+    violation,
 };
 pub use logs::digest::{LogDigest, reached};
 pub use logs::exit_log::ExitLog;
@@ -46,6 +48,11 @@ pub use verdict::absence::{
     listed, measure,
 };
 pub use verdict::company::{Company, Demands, Review};
+
+pub mod checklist {
+    pub use crate::judge::checklist::shown::name_of_write;
+    pub use crate::verdict::checklist::{ANY_WRITE, Checklist, Item, Line, Row, State, Topic};
+}
 
 pub mod consistency {
     pub use crate::analysis::consistency::{Consistency, HEADER_FIELD, accepts_now};
@@ -75,7 +82,7 @@ pub mod rule {
 }
 
 pub mod search {
-    pub use crate::verdict::search::{Conclusion, Contribution, End, HuntRuns, prevents_pass};
+    pub use crate::verdict::search::{Conclusion, Contribution, End, HuntRuns};
 }
 
 pub mod sessions {

@@ -3,7 +3,7 @@
 //! `docs/formats.md` and `docs/schema/results.schema.json` describe the format. Every field may be missing on reading,
 //! so that the files of older versions open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
@@ -12,6 +12,7 @@ use ordeal_model::{Doubt, DoubtKind, Situations, Validity, known_situations};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
+use crate::verdict::checklist::{Checklist, Item, State, Topic};
 use crate::{Assessment, finding};
 
 /// The file's name in the folder of a run.
@@ -44,6 +45,8 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub doubts: Vec<String>,
     /// The reasons why the run is inconclusive, as in `doubts`, but each with its kind. `None` in older results.
     pub reasons: Option<Vec<Doubt>>,
+    /// Empty in older results.
+    pub checklist: Checklist,
     pub notes: Vec<String>,
     pub violation: Option<Violation>,
     pub cause: Option<Cause>,
@@ -195,6 +198,29 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
         Assessment::new(self.findings(), self.reasons.clone().unwrap_or_else(legacy))
     }
 
+    /// The items of its checklist that count for a hunt.
+    pub fn ticks(&self) -> BTreeSet<Item> {
+        let assessment = self.assessment();
+        let mut done = self.checklist.items(State::Done);
+        if assessment.grade().is_pass() {
+            return done;
+        }
+        let is_sound = assessment.findings.is_empty()
+            && !assessment.has_suspicion()
+            && self.analysis.valid == Validity::Valid;
+        let mut kinds = assessment.doubts().iter().map(|it| it.kind);
+        let is_partial = kinds.clone().all(|it| it == DoubtKind::FaultHadNoEffect);
+        // After some faults a store need not serve again, so such a run is the only test that they can get.
+        let is_excused = kinds.any(|it| {
+            matches!(
+                it,
+                DoubtKind::ExitAfterDiskFault | DoubtKind::UnrecoveredWithExcuse
+            )
+        });
+        done.retain(|it| is_sound && (is_partial || is_excused && it.topic == Topic::Fault));
+        done
+    }
+
     /// Whether the run is invalid only because of bugs that the user has accepted.
     pub fn has_only_known_bugs(&self) -> bool {
         finding::principal(&self.findings).is_some_and(|finding| finding.known.is_some())
@@ -238,6 +264,28 @@ mod tests {
         );
         assert_eq!(opened("{}"), None);
         assert_eq!(opened(r#"{"valid": tr"#), None);
+    }
+
+    #[test]
+    fn unknown_run_ticks_only_what_its_doubts_leave_intact() {
+        for (doubts, expected) in [
+            (&["fault-had-no-effect"][..], 2),
+            (&["exit-after-disk-fault", "final-state-unread"], 1),
+            (&["exit-after-disk-fault", "suspect-exit"], 0),
+            (&["too-few-operations"], 0),
+        ] {
+            let reasons = Vec::from_iter(
+                doubts
+                    .iter()
+                    .map(|it| serde_json::json!({"kind": it, "message": ""})),
+            );
+            let results = serde_json::json!({
+                "valid": "unknown", "analysis": {"valid": true}, "reasons": reasons,
+                "checklist": [{"topic": "fault", "name": "kill", "state": "done"}, {"topic": "failover", "state": "done"}],
+            });
+            let results: Results = serde_json::from_value(results).expect("results");
+            assert_eq!(results.ticks().len(), expected, "{doubts:?}");
+        }
     }
 
     #[test]

@@ -30,3 +30,4 @@ pub use serve::{ServeArgs, run};
 pub mod diagram {
     pub use crate::report::diagram::page;
 }
+pub use report::checklist::{checklist_html, checklist_markdown};

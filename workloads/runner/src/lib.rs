@@ -44,3 +44,4 @@ pub mod text {
 pub mod triggers {
     pub use crate::config::triggers::{holds_fsyncs, unsupported};
 }
+pub use config::scope::{CRASH_STATES, SNAPSHOT_TRANSFER};

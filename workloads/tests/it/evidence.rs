@@ -91,10 +91,13 @@ fn store_that_never_fails_over_does_not_pass() {
 }
 
 #[test]
-fn hunt_that_left_classic_scenarios_untried_does_not_pass() {
+fn hunt_that_left_items_open_does_not_pass() {
     let line = format!("hunt --system {JOURNAL}:unsynced --runs 1 --except power-failure");
     let out = exits(folder().path(), &line, 2);
-    assert!(out.contains("classic scenarios had no conclusive run"), "{out}");
+    assert!(
+        out.contains("the checklist is not complete. Omit --runs"),
+        "{out}"
+    );
 }
 
 #[test]
@@ -131,13 +134,21 @@ fn node_that_a_signal_suspends_is_no_stall() {
 #[test]
 fn store_whose_writes_stop_without_a_fault_does_not_pass() {
     let line = format!("run --system {JOURNAL}:tired --nemesis none --time-limit 6s --seed 1");
-    assert!(exits(folder().path(), &line, 2).contains("no write succeeded from"));
+    let audited = exits(folder().path(), &format!("{line} --recovery 1s..3s"), 2);
+    assert!(
+        audited.contains("a bug that needs no fault") && audited.contains("still failed after"),
+        "{audited}"
+    );
+    // A run of a fixed number of operations has no audit.
+    assert!(exits(folder().path(), &format!("{line} --ops 100000"), 2).contains("no write succeeded from"));
 }
 
 #[test]
 fn store_whose_reads_stop_without_a_fault_does_not_pass() {
     let line = format!("run --system {JOURNAL}:blind --nemesis none --time-limit 8s --seed 1");
-    assert!(exits(folder().path(), &line, 2).contains("no get succeeded from"));
+    let audited = exits(folder().path(), &format!("{line} --recovery 1s..3s"), 2);
+    assert!(audited.contains("the get of"), "{audited}");
+    assert!(exits(folder().path(), &format!("{line} --ops 100000"), 2).contains("no get succeeded from"));
 }
 
 #[test]

@@ -73,7 +73,10 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
         "{text}"
     );
     assert_eq!(finding["scenario"], "measure", "{text}");
-    assert!(!text.contains("remedy") && !text.contains("--budget"), "{text}");
+    assert!(
+        !text.contains("Checklist") && !text.contains("--budget"),
+        "{text}"
+    );
     let (early, _) = text.split_once("reducing `").expect("a reduction");
     assert!(early.contains("its report: "), "{text}");
     let reduced = &finding["reduced"];
@@ -94,7 +97,7 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
     exits(dir.path(), &format!("{fixed} --budget 1s --bisect"), 125);
     let page = fs::read_to_string(out.join("hunt.html")).expect("a report");
     assert_eq!(page.matches("<tr><td><b>data-lost").count(), 1);
-    assert!(!page.contains("remedy"), "{page}");
+    assert!(!page.contains("Checklist"), "{page}");
     assert!(Path::new(finding["report"].as_str().expect("a path")).is_file());
     // Repeating the command only repeats the result.
     exits(dir.path(), &line, 1);
@@ -121,6 +124,8 @@ fn a_killed_hunt_resumes_and_a_sound_store_passes() {
     child.kill().and_then(|()| child.wait()).expect("killed");
     all_gone(dir.path());
     let before = summary(&out);
+    let journal = || fs::read_to_string(out.join("trials.jsonl")).expect("a journal");
+    let first_runs = journal();
     assert_eq!(
         (&before["verdict"], &before["finished"]),
         (&json!("unknown"), &json!(false))
@@ -129,15 +134,15 @@ fn a_killed_hunt_resumes_and_a_sound_store_passes() {
     let text = exits(dir.path(), &line, 2);
     let after = summary(&out);
     assert_eq!(
-        (&after["runs"], &after["coverage"][0]),
-        (&json!(3), &before["coverage"][0]),
+        (&after["runs"], journal().starts_with(&first_runs)),
+        (&json!(3), true),
         "{text}"
     );
     assert!(
         text.contains("resuming") && after["faults"]["kill"].as_u64() > Some(0),
         "{text}"
     );
-    // Three runs leave classic scenarios untried.
+    // Three runs leave items of the checklist open.
     exits(dir.path(), &line.replace("--runs 3", "--runs 10"), 0);
     let refused = exits(dir.path(), &format!("{line} --seed 2"), 255);
     assert!(refused.contains("--fresh"), "{refused}");
@@ -289,13 +294,7 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
     );
     let result = summary(&out);
     assert_eq!(result["finding"]["anomaly"], "assertion", "{text}");
-    assert_eq!(result["behaviours"]["assertion"], 2, "{text}");
-    assert!(
-        result["reach"]
-            .to_string()
-            .contains(r#""missed":["it compacts"]"#),
-        "{result}"
-    );
+    assert_eq!(result["unreached_assertions"], json!(["it compacts"]), "{text}");
 
     let flags = "--workload register --nodes 1 --concurrency 4 --rate 60 --nemesis kill-one --time-limit 6s --keep-going";
     let text = exits(dir.path(), &format!("run --system {system} {flags}"), 1);
@@ -319,7 +318,7 @@ fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
         out.display()
     );
     let text = exits(dir.path(), &line, 2);
-    assert!(text.contains("classic scenarios had no conclusive run"), "{text}");
+    assert!(text.contains("the checklist is not complete"), "{text}");
     let result = summary(&out);
     let journal = fs::read_to_string(out.join("trials.jsonl")).expect("a journal");
     let last: Value = serde_json::from_str(journal.lines().last().expect("a run")).expect("JSON");

@@ -155,7 +155,7 @@ fn hunt_tries_the_users_scenario_first_and_names_what_it_leaves_out() {
     );
     assert!(
         out.lines()
-            .any(|it| it.contains("scenario frozen") && it.contains("is excluded")),
+            .any(|it| it.contains("excluded ") && it.contains("scenario ran to its end: frozen")),
         "{out}"
     );
 }
@@ -222,4 +222,35 @@ fn scenario_that_has_not_done_what_it_says_is_unknown() {
         let out = expect(dir.path(), &format!("{run} --scenario mine --time-limit 4s"), 2);
         assert!(out.contains(reason), "{out}");
     }
+}
+
+#[test]
+fn plan_that_wipes_most_disks_at_once_is_refused() {
+    let dir = folder();
+    let (run, plan) = (with(dir.path(), SYSTEM, ""), dir.path().join("plan.json"));
+    let wipe = |at: &str, node: &str| serde_json::json!({"at": at, "lasting": "1s", "recovery": "0s", "fault": {"fault": "wipe", "target": node}});
+    let steps = [wipe("1s", "n1"), wipe("1500ms", "n2")];
+    let json = serde_json::json!({"seed": 1, "length": "5s", "steps": steps});
+    std::fs::write(&plan, json.to_string()).unwrap();
+    let out = expect(dir.path(), &format!("{run} --plan {}", plan.display()), 254);
+    assert!(out.contains("2 of 3 disks empty"), "{out}");
+}
+
+#[test]
+fn short_scenario_completes_its_checklist_without_the_rarer_operations() {
+    let dir = folder();
+    let run = with(
+        dir.path(),
+        SYSTEM,
+        &scenario(r#"{ pause = "one" }, { heal = "all" }, { await = "write", count = 20 }"#),
+    );
+    let out = expect(
+        dir.path(),
+        &format!("{run} --scenario mine --weights get:50,set:50,cas:1"),
+        0,
+    );
+    assert!(out.contains("done      scenario ran to its end: mine"), "{out}");
+    let results: Value = serde_json::from_str(&read(dir.path(), "results.json")).unwrap();
+    let item = serde_json::json!({"topic": "scenario", "name": "mine", "state": "done"});
+    assert!(results["checklist"].as_array().unwrap().contains(&item), "{out}");
 }

@@ -24,7 +24,12 @@ pub(crate) fn store(dir: &Path, system: &str, (old, new): (&str, &str)) -> Strin
 
 /// Writes a plan of one storm, and returns the flags that run it.
 fn planned(dir: &Path, storm: &Value) -> String {
-    let plan = json!({"seed": 1, "length": "12s", "steps": [{"at": "1s", "lasting": "8s", "recovery": "0s", "fault": storm}]});
+    planned_for(dir, storm, 8)
+}
+
+fn planned_for(dir: &Path, storm: &Value, seconds: u32) -> String {
+    let step = json!({"at": "1s", "lasting": format!("{seconds}s"), "recovery": "0s", "fault": storm});
+    let plan = json!({"seed": 1, "length": format!("{}s", seconds + 4), "steps": [step]});
     fs::write(dir.join("plan.json"), plan.to_string()).unwrap();
     format!("--workload write-once --plan {}/plan.json", dir.display())
 }
@@ -142,7 +147,8 @@ fn storm_that_cannot_withhold_writes_goes_on_after_a_restart_of_all_nodes() {
         ONE_TERM,
     );
     let storm = json!({"fault": "storm", "with": ["partition", "kill-all"]});
-    let plan = planned(dir.path(), &storm).replace("write-once", "register");
+    // On a busy machine, a short storm can end before its first restart.
+    let plan = planned_for(dir.path(), &storm, 24).replace("write-once", "register");
     let out = expect(
         dir.path(),
         &format!("{run} {plan} --consistency sequential --extend-to 2m"),

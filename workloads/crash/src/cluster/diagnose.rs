@@ -38,7 +38,8 @@ impl ClusterExplorer<'_> {
         let (suspicions, gaps) = self
             .own_doubts(&brief)
             .into_iter()
-            .partition(|it| it.kind.is_suspicion());
+            // A brief trial does not wait for the recovery limit.
+            .partition(|it| it.kind.is_suspicion() && it.kind != DoubtKind::Unrecovered);
         let gaps: Vec<Doubt> = gaps;
         let suspicion = brief.violation.clone();
         if suspicion.is_none() {

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use nemesis::disk::{Deviation, Image};
+use ordeal_judge::checklist::{Checklist, Topic};
 use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::{Doubt, DoubtKind, Grade, RunDir};
 use ordeal_runner::Judged;
 use parking_lot::Mutex;
 
 use super::Coverage;
-use super::order::{Losses, Order, Task};
+use super::order::{Losses, Order, Site, Task};
 use super::record::ClusterRecord;
 use super::restart::{Opening, Restarter};
 use super::state::{ClusterState, Patience};
@@ -43,8 +44,6 @@ pub(super) struct ClusterExplorer<'a> {
     pub(super) can_delay: bool,
     opening: Opening,
     pub(super) further_writes: usize,
-    /// Until when the tasks that a pass requires may go on, if that is after the deadline.
-    pub(super) required_until: Instant,
     /// The judge's doubts about the recording. A trial has them too, if its history includes their cause.
     inherited: Vec<Doubt>,
     pub(super) progress: Mutex<Progress>,
@@ -95,7 +94,6 @@ impl<'a> ClusterExplorer<'a> {
                 after: first_call.map_or(Duration::ZERO, |at| at - record.launched),
                 is_ready: false,
             },
-            required_until: plan.deadline,
             inherited: Vec::new(),
             further_writes: if writes <= MOST_WRITES { writes } else { 0 },
             progress: Mutex::new(progress),
@@ -463,7 +461,7 @@ impl<'a> ClusterExplorer<'a> {
                 && self.unchecked(&progress.explored, &progress.done).is_empty()
         };
         let may_go_on = !has_finding
-            && Instant::now() < self.required_until
+            && Instant::now() < self.plan.required_until
             && !self.unchecked(&progress.explored, &progress.done).is_empty();
         Instant::now() > self.deadline(&progress) && !may_go_on
             || self.plan.interrupted.load(Relaxed)
@@ -471,37 +469,50 @@ impl<'a> ClusterExplorer<'a> {
             || (self.plan.stops_at_finding || self.plan.enough.is_some()) && has_finding
     }
 
-    /// What a pass still requires.
-    fn unchecked(&self, explored: &Explored, done: &[Task]) -> Vec<String> {
-        let required = self
-            .plan
-            .points
-            .representatives
-            .iter()
-            .filter(|it| !explored.points.contains(it));
-        let kinds = required.filter_map(|point| {
-            Some(
-                self.order
-                    .sites
-                    .iter()
-                    .find(|it| it.point == *point)?
-                    .shape
-                    .clone(),
-            )
+    /// What a pass still requires, with the situation of each.
+    fn unchecked(&self, explored: &Explored, done: &[Task]) -> Vec<(&str, String)> {
+        let sites = &self.order.sites;
+        let points = (self.plan.points.representatives.iter()).filter(|it| !explored.points.contains(it));
+        let screens = points.filter_map(|point| sites.iter().find(|it| it.point == *point));
+        let screens = screens.map(|site| (site.situation.as_str(), site.shape.clone()));
+        let trials = self.order.required.iter().filter(|it| !done.contains(it));
+        let trials = trials.map(|(place, _)| {
+            let Site { shape, situation, .. } = &sites[*place];
+            let what = format!("{shape} in the situation `{situation}`, on the whole cluster");
+            (situation.as_str(), what)
         });
-        let situations = self
-            .order
-            .required
-            .iter()
-            .filter(|it| !done.contains(it))
-            .map(|(place, _)| {
-                let site = &self.order.sites[*place];
-                format!(
-                    "{} in the situation `{}`, on the whole cluster",
-                    site.shape, site.situation
-                )
-            });
-        kinds.chain(situations).collect()
+        screens.chain(trials).collect()
+    }
+
+    /// An item for each situation, and for each kind of write that the `done` trials have read back.
+    fn checklist(&self, explored: &Explored, done: &[Task]) -> Checklist {
+        let mut checklist = Checklist::default();
+        for situation in self.record.situations() {
+            checklist.tick(Topic::CrashStates.of(situation));
+        }
+        for episode in &self.record.episodes {
+            if let Some(step) = &episode.failure {
+                checklist.reopen(
+                    Topic::CrashStates.of(&episode.situation),
+                    format!("it ended early, at {step}"),
+                );
+            }
+        }
+        let unchecked = self
+            .unchecked(explored, done)
+            .into_iter()
+            .map(|(situation, _)| situation);
+        for situation in unchecked.chain(self.record.unfinished.as_deref()) {
+            checklist.reopen(
+                Topic::CrashStates.of(situation),
+                "omit or increase --budget".to_owned(),
+            );
+        }
+        let outages = done.iter().filter(|(_, losses)| *losses == Losses::Everything);
+        for write in outages.flat_map(|(place, _)| &self.order.sites[*place].exposes) {
+            checklist.tick(self.plan.profile.kept().of(write));
+        }
+        checklist
     }
 
     fn finish(self, dir: &RunDir) -> Result<Explored> {
@@ -533,7 +544,10 @@ impl<'a> ClusterExplorer<'a> {
                  tried. It logged: {words}"
             ));
         }
-        explored.kinds_unchecked = self.unchecked(&explored, &done);
+        explored.checklist = self.checklist(&explored, &done);
+        explored.kinds_unchecked = (self.unchecked(&explored, &done).into_iter())
+            .map(|(_, what)| what)
+            .collect();
         explored.kinds = self.plan.points.representatives.len() + self.order.required.len();
         explored.total = explored.checked + (self.order.sites.len() - explored.points.len()) as u64;
         Ok(explored)

@@ -46,8 +46,6 @@ pub(super) use setup::Setup;
 use state::{ClusterState, Patience};
 use trial::Trials;
 
-/// Without `--budget`, the trials that a pass requires may take this long.
-pub const LONGEST: Duration = Duration::from_secs(600);
 /// How often a replay must recover. Whether a cluster fails may depend on which node wins its election.
 const REPLAYS: usize = 10;
 
@@ -96,6 +94,7 @@ impl Crash {
             seed: args.seed,
             started,
             deadline: started + args.budget(),
+            required_until: started + args.required_time(),
             interrupted: &*watch_signals()?,
             limit: args.within.and_then(|time| started.checked_add(time)),
             enough: args.enough,
@@ -107,9 +106,6 @@ impl Crash {
         let restarters = (0..plan.jobs).map(|_| Restarter::new(subject, setup, (dir, handle), &trials));
         let restarters = restarters.collect::<Result<_>>()?;
         let mut explorer = ClusterExplorer::new(plan, &record, &order);
-        if args.budget.is_none() {
-            explorer.required_until = started + LONGEST;
-        }
         if let Some((judged, folder)) = recorded {
             explorer.add_recording(judged, &folder);
         }

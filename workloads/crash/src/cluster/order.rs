@@ -63,8 +63,8 @@ pub(super) struct Site {
     naming: Option<String>,
     /// Whether its situation is about its node.
     is_subject: bool,
-    /// Whether it is the likeliest point to lose an acknowledged write of some kind.
-    is_exposed: bool,
+    /// The kinds of acknowledged write that it is likeliest to lose.
+    pub(super) exposes: Vec<String>,
     /// Whether it ends a write to more than one page.
     pub(super) can_tear: bool,
     /// How often that rarest call was made.
@@ -161,7 +161,7 @@ impl Order {
         let mut outages = Vec::from_iter(ends.into_values());
         // It also requires one after each kind of write.
         for (place, site) in sites.iter().enumerate() {
-            if site.is_exposed && !outages.contains(&place) {
+            if !site.exposes.is_empty() && !outages.contains(&place) {
                 outages.push(place);
             }
         }
@@ -301,7 +301,7 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
                 ),
                 naming: naming.map(|it| format!("{it}, in {place}")),
                 is_subject,
-                is_exposed: false,
+                exposes: Vec::new(),
                 can_tear: spans_pages(timeline, *point),
                 rarity,
                 changes_names: changes_names(shape),
@@ -350,10 +350,10 @@ fn mark_exposures(sites: &mut [Site], timeline: &Timeline<'_>, record: &ClusterR
             .or_default()
             .push((rank, *place));
     }
-    for mut candidates in kinds.into_values() {
+    for ((function, _), mut candidates) in kinds {
         candidates.sort_unstable();
         for (_, place) in candidates.into_iter().take(EXPOSURES) {
-            sites[place].is_exposed = true;
+            sites[place].exposes.push(function.clone());
         }
     }
 }
@@ -373,7 +373,7 @@ mod tests {
             step: format!("step of {context}"),
             naming: None,
             is_subject: true,
-            is_exposed: false,
+            exposes: Vec::new(),
             can_tear: false,
             rarity,
             changes_names: false,

@@ -229,10 +229,11 @@ impl Recorder<'_> {
                 player.finish(true, true)
             })?;
             let history = History::open(folder.join(RUNNING_HISTORY), &Default::default())?;
-            lasting_errors(&history).context("it ended before its audit")
+            let stalls = lasting_errors(&history).context("it ended before its audit")?;
+            anyhow::Ok((stalls, ordeal_judge::never_served(&history)))
         });
         match errors {
-            Ok(stalls) => Contrast::without_faults(folder, stalls),
+            Ok((stalls, unserved)) => Contrast::without_faults(folder, stalls, unserved),
             Err(error) => Contrast::Inconclusive {
                 reason: format!("{error:#}"),
             },
@@ -442,7 +443,7 @@ fn acknowledged_writes(history: &History, player: &Player<'_>) -> Vec<Acknowledg
             _ => !present.insert(operation.key()),
         };
         writes.push(Acknowledged {
-            function: operation.f().to_owned(),
+            function: ordeal_judge::checklist::name_of_write(operation).to_owned(),
             had_value,
             during: player.instant(operation.invoked_at())..player.instant(end),
             is_alone: !overlapping.contains(&operation.id()),

@@ -33,6 +33,9 @@ pub struct FailingRequest {
     pub nodes: Vec<String>,
     /// Whether another node served it.
     pub is_served: bool,
+    /// Whether it succeeded now and then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_intermittent: bool,
     pub reply: Reply,
     pub error: String,
 }
@@ -71,6 +74,29 @@ impl Audit {
     }
 }
 
+/// The failures of a request that its successes have not made up for. A store that has recovered pays it, since one
+/// success makes up for two failures.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Debt(u32);
+
+impl Debt {
+    const FAILURES_PER_SUCCESS: u32 = 2;
+    /// This many successes in a row pay any debt.
+    pub const LONGEST_STREAK: u32 = 8;
+
+    pub fn add_failures(&mut self, count: u32) {
+        self.0 = (self.0.saturating_add(count)).min(Self::FAILURES_PER_SUCCESS * Self::LONGEST_STREAK);
+    }
+
+    pub fn add_success(&mut self) {
+        self.0 = self.0.saturating_sub(Self::FAILURES_PER_SUCCESS);
+    }
+
+    pub fn is_paid(self) -> bool {
+        self.0 == 0
+    }
+}
+
 impl Reply {
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::Indeterminate | Self::Unanswered)
@@ -87,6 +113,7 @@ impl FailingRequest {
             node: node.to_owned(),
             nodes: vec![node.to_owned()],
             is_served: false,
+            is_intermittent: false,
             reply: Reply::Failed,
             error: format!("{error:.1000}"),
         }

@@ -42,6 +42,9 @@ pub struct Coverage {
     faults_applied: u64,
     faults_skipped: u64,
     skipped: Vec<String>,
+    /// How many of those, from the first, the header names.
+    #[serde(skip)]
+    left_out: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub never_faulted: Vec<String>,
     failovers: Option<u64>,
@@ -71,6 +74,14 @@ pub struct Coverage {
     is_single_node: bool,
     #[serde(skip)]
     pub(crate) measured: Option<Measurements>,
+}
+
+/// The faults in these notes about skipped ones, without those that do not apply to the system.
+fn names_of(notes: &[String]) -> Vec<&str> {
+    let notes = (notes.iter()).filter(|note| !INAPPLICABLE.iter().any(|why| note.contains(why)));
+    Vec::from_iter(BTreeSet::from_iter(
+        notes.filter_map(|note| note.split(" (").next()),
+    ))
 }
 
 /// The dependencies that no fault killed, paused or cut off.
@@ -132,6 +143,7 @@ impl Coverage {
             .flatten()
             .filter_map(|note| note.as_str()?.strip_prefix(SKIPPED));
         coverage.skipped = left_out.map(str::to_owned).collect();
+        coverage.left_out = coverage.skipped.len();
         let (faulty, calm_until) = coverage.count_faults(history);
         coverage.count_operations(history, &faulty, calm_until);
         coverage.faults_skipped = coverage.skipped.len() as u64;
@@ -260,6 +272,11 @@ impl Coverage {
         self.sustained_rate = calm_until.map(|until| (calm as f64 / until.as_seconds()).round());
     }
 
+    /// The faults that apply to the system, and that the run left out from its start.
+    pub fn unavailable_faults(&self) -> Vec<&str> {
+        names_of(&self.skipped[..self.left_out])
+    }
+
     /// A human-readable summary, one line per topic.
     pub fn summary(&self) -> &[String] {
         &self.summary
@@ -288,8 +305,7 @@ impl Coverage {
         if !self.situations.contains_key(&Situation::Overlap) {
             missed.push("overlap (no race on a key was tested)".to_owned());
         }
-        let skipped = (self.skipped.iter()).filter(|note| !INAPPLICABLE.iter().any(|why| note.contains(why)));
-        let skipped = BTreeSet::from_iter(skipped.filter_map(|note| note.split(" (").next()));
+        let skipped = names_of(&self.skipped);
         let results = results
             .iter()
             .map(|(f, kinds)| format!("{f} ({})", kinds.join(", ")));

@@ -45,6 +45,9 @@ pub use operations::is_mutation;
 pub use summary::Conduct;
 pub use timeline::Timeline;
 
+use std::collections::BTreeMap;
+
+use nemesis::FaultKind;
 use serde::{Deserialize, Serialize};
 
 /// The field of a history's header that lists the nodes that run the user's own code, if some do not.
@@ -76,6 +79,20 @@ pub struct Plan {
     /// How many replicas must be compared at the end; 0 if the system does not report replica state.
     #[serde(default, skip_serializing_if = "is_none")]
     pub replicas: usize,
+    /// Whether no fault was asked for.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_calm: bool,
+    /// The scenarios, each of which must run to its end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scenarios: Vec<String>,
+    /// The nodes of each role that only some nodes have.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub roles: BTreeMap<String, Vec<String>>,
+    /// The system file's own faults that damage files, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub damages: BTreeMap<String, FaultKind>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_timeout_ms: Option<u64>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]

@@ -1,4 +1,4 @@
-//! Notices an operation that, since a fault, works only now and then. An audit misses that, since one success is enough.
+//! Notices an operation that, since a fault, works only now and then. It may work well in an audit, which pauses the load.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -12,6 +12,7 @@
 //!
 //! The judge starts no cluster and writes no file. It says which control it lacks, and is asked again once that is stored.
 
+pub(crate) mod checklist;
 mod contradictions;
 mod controls;
 mod counterexample;
@@ -41,6 +42,7 @@ use checker::history::History;
 use ordeal_model::{Blamed, Contrast, Doubt, DoubtKind, ProgramCommand, Signature, simulation};
 use serde::Serialize;
 
+use self::checklist::Ticked;
 pub use self::controls::{DIFFERENT_ADDRESSES, KnownBugRequest, Request};
 use self::counterexample::ModelCheck;
 pub use self::counterexample::{NOT_CHECKED, gave_up, undecided, violation};
@@ -51,12 +53,13 @@ pub use self::findings::may_be_known;
 use self::findings::{CheckedRun, PROVED_PART};
 pub use self::incident::Incident;
 use self::interruptible::Signal;
-pub use self::recovery::{Baseline, FEWEST_FAILURES, HAS_CONTROLS, lasting_errors};
+pub use self::recovery::{Baseline, FEWEST_FAILURES, HAS_CONTROLS, lasting_errors, never_served};
 pub use self::self_checks::{FATAL_LOG, failed_check_in, is_about_io};
 use crate::analysis::metadata::RunMetadata;
-use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline};
+use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline, bypassed_links};
 use crate::logs;
 use crate::results::Results;
+use crate::verdict::checklist::Checklist;
 use crate::{Assessment, Finding};
 
 /// A stored run.
@@ -95,6 +98,7 @@ pub enum Check<'a> {
 #[derive(Default)]
 pub struct Judgement<'a> {
     pub assessment: Assessment,
+    pub checklist: Checklist,
     /// The findings that have no counterexample.
     pub incidents: Vec<Incident>,
     /// The `incidents`, and a violation that was proved on one key only.
@@ -148,7 +152,7 @@ impl Checked<'_> {
         match self.crash_state.as_ref().map(|it| &it.incident) {
             None => {
                 self.add_incidents(&mut judgement);
-                self.add_gaps(&mut judgement);
+                self.add_gaps(timeline, &mut judgement);
             }
             Some(Some(incident)) => {
                 judgement.anomalies.push(incident.finding.clone());
@@ -188,7 +192,8 @@ impl Checked<'_> {
         let stored = (is_old.then(|| <Results>::read(dir).ok()).flatten())
             .filter(|it| it.started == history.header().started);
         let of_exercise = Vec::from_iter(self.exercised.iter().flat_map(Exercised::incidents));
-        let has_stall = recovery::needs_control(history, conduct, &self.coverage);
+        let is_calm = self.exercised.is_none() && conduct.faults.is_empty() && self.metadata.plan.is_calm;
+        let has_stall = !is_calm && recovery::needs_control(history, conduct, &self.coverage);
         let is_settled = stored.is_some() || recovery::has_stalls_without_control(history);
         // A new violation decides the run without a control.
         let is_decided = self.metadata.known_bugs.is_empty() && failed_at.is_some();
@@ -198,6 +203,7 @@ impl Checked<'_> {
             _ => None,
         };
         let baseline = match has_controls == Some(true) || is_settled {
+            _ if is_calm => Baseline::NoFaults,
             true => Baseline::Control(control.as_ref()),
             false => Baseline::SameRequest,
         };
@@ -222,15 +228,21 @@ impl Checked<'_> {
         judgement.assessment.add_doubts(doubt);
     }
 
-    /// Adds a doubt for each way in which the run tested less than it should have.
-    fn add_gaps(&self, judgement: &mut Judgement<'_>) {
+    /// Ticks the checklist, and adds a doubt for each way in which the run tested less than it should have.
+    fn add_gaps(&self, timeline: &Timeline<'_>, judgement: &mut Judgement<'_>) {
         let (history, assessment) = (&**self.run.history, &mut judgement.assessment);
-        assessment.add_doubts(doubts::coverage_doubts(
+        let ticked = Ticked::of(
             history,
             &self.conduct,
             &self.coverage,
+            timeline,
             &self.metadata.plan,
-        ));
+        );
+        judgement.checklist = ticked.checklist;
+        assessment.add_doubts(doubts::disruptions(&self.conduct));
+        assessment.add_doubts(ticked.doubts);
+        assessment.add_doubts(bypassed_links(history));
+        assessment.add_doubts(doubts::stopped_serving(history, &self.conduct));
         assessment.add_doubts(intermittent::doubt(history, &self.conduct));
         assessment.add_doubts(self.unread.iter().map(|why| DoubtKind::Unreadable.because(why)));
         if let Some(exercised) = &self.exercised {

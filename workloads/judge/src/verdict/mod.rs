@@ -10,6 +10,7 @@
 //! - A grade depends on the kinds of the doubts, and never on their messages.
 
 pub(crate) mod absence;
+pub(crate) mod checklist;
 pub(crate) mod company;
 pub(crate) mod search;
 #[cfg(test)]
@@ -43,6 +44,11 @@ impl Assessment {
 
     pub fn has_doubt(&self, kind: DoubtKind) -> bool {
         self.doubts.iter().any(|it| it.kind == kind)
+    }
+
+    /// Whether it has a doubt that other trials cannot remove.
+    pub fn has_suspicion(&self) -> bool {
+        self.doubts.iter().any(|it| it.kind.is_suspicion())
     }
 
     pub fn add_doubts(&mut self, doubts: impl IntoIterator<Item = Doubt>) {

@@ -1,33 +1,22 @@
-//! Decides the verdict of a hunt. Some fault plans are too harsh to give a conclusive result, so a hunt can pass even
-//! if some of its runs are inconclusive.
+//! Decides the verdict of a hunt. It passes if its checklist is complete, and no trial has left a finding or a suspicion.
 
-use std::collections::BTreeSet;
-
-use ordeal_model::{DoubtKind, Grade};
+use ordeal_model::Grade;
 
 use super::Assessment;
-
-/// A search passes only if at least one in every `PASSES_OF` runs has passed.
-const PASSES_OF: usize = 3;
+use super::checklist::Checklist;
 
 /// How one run affects the verdict of the search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Contribution {
     NewBug,
-    /// The run hit a known bug that may hide other bugs, so it counts neither for nor against a pass.
+    /// The run hit a known bug that may hide other bugs.
     KnownBug,
     Pass,
-    /// The run ended before the system had recovered.
-    Unrecovered,
-    /// The store misbehaved, without enough evidence for a finding.
-    Unconfirmed,
-    /// A user-defined rule reached no verdict, so the run may have violated it.
-    RuleOpen,
-    /// The nodes' traffic bypassed the proxies that inject link faults. The same may have happened unnoticed in the
-    /// other runs.
-    Bypassed,
-    /// The end of the budget stopped the run, so it counts neither for nor against a pass.
+    /// The run has a doubt that no other run can remove.
+    Suspicion,
+    /// The end of the budget stopped the run.
     CutShort,
+    /// The run has tested too little.
     Inconclusive,
     Broken,
 }
@@ -43,18 +32,10 @@ pub enum End {
 }
 
 pub struct HuntRuns<'a> {
-    /// Each run, with the families of the faults that took effect in it.
-    pub runs: Vec<(Contribution, BTreeSet<&'a str>)>,
+    pub runs: Vec<Contribution>,
     /// The result of the crash states, if they had a turn.
     pub crash_stage: Option<&'a Assessment>,
-    /// Whether it has faults to inject.
-    pub has_faults: bool,
-    /// Whether some classic scenario has had no conclusive run.
-    pub lacks_classics: bool,
-    /// Whether the store promises a failover, and had none in a conclusive run.
-    pub lacks_failover: bool,
-    /// Whether the store promises durability, and keeps its files where no power failure reaches them.
-    pub lacks_disk: bool,
+    pub checklist: &'a Checklist,
     pub end: End,
 }
 
@@ -65,18 +46,10 @@ pub enum Conclusion {
     FoundByCrashStage,
     Broken,
     Unfinished,
-    Unrecovered(usize),
-    Unconfirmed(usize),
-    RuleOpen(usize),
-    Bypassed(usize),
-    CrashStageInconclusive,
+    Suspected(usize),
+    SuspectedByCrashStage,
     OnlyKnownBugs,
-    TooFewPasses,
-    NoPassWithFaults,
-    MostFaultsUndecided,
-    ClassicsUntried,
-    NeverFailedOver,
-    DurabilityUntested,
+    Incomplete,
     Passed,
 }
 
@@ -91,17 +64,11 @@ impl Conclusion {
     }
 }
 
-/// Whether the doubts about a turn of crash states keep a hunt from passing. Running out of time does not.
-pub fn prevents_pass(turn: &Assessment) -> bool {
-    turn.doubts().iter().any(|it| it.kind != DoubtKind::OutOfTime)
-}
-
 impl HuntRuns<'_> {
     pub fn conclude(&self) -> Conclusion {
-        let first = |wanted| self.runs.iter().position(|(it, _)| *it == wanted);
+        let first = |wanted| self.runs.iter().position(|it| *it == wanted);
         let finished = self.runs.len() - self.count(Contribution::CutShort);
         let is_all = |wanted| self.count(wanted) > 0 && self.count(wanted) >= finished;
-        let decided = self.faults(|it| it == Contribution::Pass);
         if let Some(run) = first(Contribution::NewBug) {
             Conclusion::Found(run)
         } else if self.crash_stage.is_some_and(|it| it.grade() == Grade::Fail) {
@@ -110,48 +77,20 @@ impl HuntRuns<'_> {
             Conclusion::Broken
         } else if self.end != End::Finished {
             Conclusion::Unfinished
-        } else if let Some(run) = first(Contribution::Unrecovered) {
-            Conclusion::Unrecovered(run)
-        } else if let Some(run) = first(Contribution::Unconfirmed) {
-            Conclusion::Unconfirmed(run)
-        } else if let Some(run) = first(Contribution::RuleOpen) {
-            Conclusion::RuleOpen(run)
-        } else if let Some(run) = first(Contribution::Bypassed) {
-            Conclusion::Bypassed(run)
-        } else if self.crash_stage.is_some_and(prevents_pass) {
-            Conclusion::CrashStageInconclusive
-        } else if self.lacks_disk {
-            Conclusion::DurabilityUntested
-        } else if is_all(Contribution::KnownBug) {
+        } else if let Some(run) = first(Contribution::Suspicion) {
+            Conclusion::Suspected(run)
+        } else if self.crash_stage.is_some_and(Assessment::has_suspicion) {
+            Conclusion::SuspectedByCrashStage
+        } else if self.count(Contribution::Pass) == 0 && self.count(Contribution::KnownBug) > 0 {
             Conclusion::OnlyKnownBugs
-        } else if self.lacks_classics || finished == 0 {
-            Conclusion::ClassicsUntried
-        } else if self.count(Contribution::Pass) * PASSES_OF < finished - self.count(Contribution::KnownBug) {
-            Conclusion::TooFewPasses
-        } else if self.has_faults && decided.is_empty() {
-            Conclusion::NoPassWithFaults
-        } else if self.undecided_faults().len() > decided.len() {
-            Conclusion::MostFaultsUndecided
-        } else if self.lacks_failover {
-            Conclusion::NeverFailedOver
-        } else {
+        } else if self.checklist.is_complete() {
             Conclusion::Passed
+        } else {
+            Conclusion::Incomplete
         }
     }
 
     pub fn count(&self, wanted: Contribution) -> usize {
-        self.runs.iter().filter(|(it, _)| *it == wanted).count()
-    }
-
-    /// The fault families that took effect in some run, but never in a run that passed. Runs that hit a known bug or
-    /// were cut short are ignored.
-    pub fn undecided_faults(&self) -> Vec<&str> {
-        let tried = self.faults(|it| !matches!(it, Contribution::KnownBug | Contribution::CutShort));
-        Vec::from_iter(&tried - &self.faults(|it| it == Contribution::Pass))
-    }
-
-    fn faults(&self, is_wanted: impl Fn(Contribution) -> bool) -> BTreeSet<&str> {
-        let runs = self.runs.iter().filter(|(it, _)| is_wanted(*it));
-        runs.flat_map(|(_, faults)| faults).copied().collect()
+        self.runs.iter().filter(|it| **it == wanted).count()
     }
 }

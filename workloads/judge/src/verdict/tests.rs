@@ -1,5 +1,6 @@
 use ordeal_model::Signature;
 
+use super::checklist::{Checklist, State, Topic};
 use super::search::{Conclusion, Contribution, End, HuntRuns};
 use super::*;
 
@@ -112,61 +113,46 @@ fn control_resolves_only_the_doubts_that_the_known_bug_explains() {
     }
 }
 
+fn conclude(runs: &[Contribution], crash_stage: Option<&Assessment>, failover: State) -> Conclusion {
+    let mut checklist = Checklist::default();
+    checklist.tick(Topic::Fault.of("kill"));
+    checklist.set(Topic::Failover.item(), failover, "");
+    let search = HuntRuns {
+        runs: runs.to_vec(),
+        crash_stage,
+        checklist: &checklist,
+        end: End::Finished,
+    };
+    search.conclude()
+}
+
 #[test]
-fn crash_stage_may_run_out_of_time_but_have_no_other_doubt() {
+fn complete_checklist_outweighs_a_gap_of_the_crash_states_but_no_suspicion() {
     for stage in assessments() {
-        let search = HuntRuns {
-            runs: vec![(Contribution::Pass, ["kill"].into())],
-            crash_stage: Some(&stage),
-            has_faults: true,
-            lacks_classics: false,
-            lacks_failover: false,
-            lacks_disk: false,
-            end: End::Finished,
-        };
-        let expected = match (stage.grade(), stage.doubts().first().map(|it| it.kind)) {
+        let expected = match (stage.grade(), stage.doubts().first()) {
             (Grade::Fail, _) => Conclusion::FoundByCrashStage,
-            (_, None | Some(DoubtKind::OutOfTime)) => Conclusion::Passed,
-            _ => Conclusion::CrashStageInconclusive,
+            (_, Some(doubt)) if doubt.kind.is_suspicion() => Conclusion::SuspectedByCrashStage,
+            _ => Conclusion::Passed,
         };
-        assert_eq!(search.conclude(), expected, "{stage:?}");
+        let conclusion = conclude(&[Contribution::Pass], Some(&stage), State::Done);
+        assert_eq!(conclusion, expected, "{stage:?}");
     }
 }
 
 #[test]
-fn search_does_not_pass_if_one_run_saw_a_bypass() {
-    let mut search = HuntRuns {
-        runs: vec![(Contribution::Pass, ["kill", "partition"].into()); 9],
-        crash_stage: None,
-        has_faults: true,
-        lacks_classics: false,
-        lacks_failover: false,
-        lacks_disk: false,
-        end: End::Finished,
-    };
-    assert_eq!(search.conclude().grade(), Grade::Pass);
-    search.runs.push((Contribution::Bypassed, ["kill"].into()));
-    assert_eq!(search.conclude(), Conclusion::Bypassed(9));
-    assert_eq!(search.conclude().grade(), Grade::Inconclusive);
-    search.runs.push((Contribution::NewBug, ["kill"].into()));
-    assert_eq!(search.conclude().grade(), Grade::Fail);
+fn passes_never_outvote_a_suspicion() {
+    let mut runs = vec![Contribution::Pass; 9];
+    runs.push(Contribution::Inconclusive);
+    assert_eq!(conclude(&runs, None, State::Done), Conclusion::Passed);
+    runs.push(Contribution::Suspicion);
+    assert_eq!(conclude(&runs, None, State::Done), Conclusion::Suspected(10));
+    runs.push(Contribution::NewBug);
+    assert_eq!(conclude(&runs, None, State::Done).grade(), Grade::Fail);
 }
 
 #[test]
-fn search_with_a_known_gap_does_not_pass() {
-    let conclude = |lacks_classics, lacks_failover| {
-        let search = HuntRuns {
-            runs: vec![(Contribution::Pass, ["kill", "partition"].into()); 9],
-            crash_stage: None,
-            has_faults: true,
-            lacks_classics,
-            lacks_failover,
-            lacks_disk: false,
-            end: End::Finished,
-        };
-        search.conclude()
-    };
-    assert_eq!(conclude(false, false), Conclusion::Passed);
-    assert_eq!(conclude(true, false), Conclusion::ClassicsUntried);
-    assert_eq!(conclude(false, true), Conclusion::NeverFailedOver);
+fn search_with_an_open_item_does_not_pass() {
+    let runs = [Contribution::Pass; 9];
+    assert_eq!(conclude(&runs, None, State::Open), Conclusion::Incomplete);
+    assert_eq!(conclude(&runs, None, State::Excluded), Conclusion::Passed);
 }

@@ -48,9 +48,12 @@ pub struct Stall {
 }
 
 impl Contrast {
-    /// The outcome of the control without faults in `folder`, which ended with these `stalls`.
-    pub fn without_faults(folder: PathBuf, stalls: Vec<Stall>) -> Self {
-        let (functions, failures) = stalls.into_iter().map(|it| (it.function, it.error)).unzip();
+    /// The outcome of the control without faults in `folder`. It ended with these `stalls`, and the functions in
+    /// `unserved` never worked in it.
+    pub fn without_faults(folder: PathBuf, stalls: Vec<Stall>, unserved: Vec<String>) -> Self {
+        let (mut functions, failures): (Vec<_>, _) =
+            stalls.into_iter().map(|it| (it.function, it.error)).unzip();
+        functions.extend(unserved);
         Self::Finished {
             folder,
             failures,

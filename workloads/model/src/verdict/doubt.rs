@@ -84,16 +84,19 @@ impl DoubtKind {
         }
     }
 
-    /// Whether the store has misbehaved, without enough evidence for a finding. Other runs that pass do not remove
-    /// such a doubt. Any other kind only says that a run has tested too little.
+    /// Whether the store has misbehaved without enough evidence for a finding, or the other runs may be unsound too.
+    /// Runs that pass do not remove such a doubt. Any other kind is a gap: it says that a run has tested too little.
     pub fn is_suspicion(self) -> bool {
         matches!(
             self,
             Self::KilledFromOutside
                 | Self::SuspectExit
+                | Self::Unrecovered
                 | Self::Unconfirmed
                 | Self::FailedBesideOthers
                 | Self::AddressesChanged
+                | Self::LinksBypassed
+                | Self::Legacy
         )
     }
 

@@ -11,6 +11,7 @@ use crate::explain::Diagnosis;
 #[derive(Debug, Default)]
 pub struct Details {
     pub assessment: Assessment,
+    pub checklist: ordeal_judge::checklist::Checklist,
     /// For the workload `exercise`, whose input has no analysis.
     pub dumps: Option<DumpCheck>,
     /// The findings that have no counterexample.

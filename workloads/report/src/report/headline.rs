@@ -316,12 +316,19 @@ impl Brief {
             self.headline += ", but the run is inconclusive";
             return;
         }
-        let spared = Coverage::of(input.history).never_faulted;
-        self.model = Some(match input.run.faults.iter().any(|fault| fault.bit) {
-            false => format!("{promise}, without faults"),
-            true if spared.is_empty() => format!("{promise}, under faults"),
-            true => format!("{promise}, under faults; never faulted: {}", spared.join(", ")),
-        });
+        let coverage = Coverage::of(input.history);
+        let has_faults = input.run.faults.iter().any(|fault| fault.bit);
+        let mut model = format!(
+            "{promise}, {} faults",
+            if has_faults { "under" } else { "without" }
+        );
+        if has_faults && !coverage.never_faulted.is_empty() {
+            model += &format!("; never faulted: {}", coverage.never_faulted.join(", "));
+        }
+        if let skipped @ [_, ..] = &coverage.unavailable_faults()[..] {
+            model += &format!("; not tested: {}", skipped.join(", "));
+        }
+        self.model = Some(model);
         let took = duration(took.as_nanos() as u64);
         self.add(EXPLANATION, [format!("{meaning} Checked in {took}.")]);
     }

@@ -33,6 +33,9 @@ pub fn html(input: &ReportInput<'_>, details: &Details) -> String {
     page.push_str(&picture);
     page.push_str(&life::section(input, details));
     page.push_str(&verdict::tiles(input, &series));
+    if outcome != RunOutcome::Invalid {
+        page.push_str(&super::checklist::checklist_html(&details.checklist));
+    }
     page.push_str(&verdict::again(
         details.follow_up.replay.as_ref().unwrap_or(&input.run.command),
     ));

@@ -14,6 +14,7 @@
 //! - The page, `junit.xml` and the summary agree on the verdict, because all use one assessment.
 
 mod charts;
+pub(crate) mod checklist;
 mod context;
 mod counterexample;
 mod details;

@@ -57,6 +57,8 @@ const NO_DATA: &str = "[node] does not use {data}, so no data is on the simulate
 pub enum LeftOut {
     /// A fault that cannot be injected, and why.
     Fault { name: String, why: String },
+    /// A fault that the system promises to survive, and why this machine cannot inject it.
+    Unavailable { name: String, why: String },
     /// All faults: the system file gives no way to inject them into a running cluster.
     Everything,
     /// All nodes but one, since they would be separate stores.
@@ -69,7 +71,7 @@ impl LeftOut {
     /// The name of the fault, if it is one.
     pub fn fault(&self) -> Option<&str> {
         match self {
-            Self::Fault { name, .. } => Some(name),
+            Self::Fault { name, .. } | Self::Unavailable { name, .. } => Some(name),
             _ => None,
         }
     }
@@ -77,7 +79,7 @@ impl LeftOut {
     /// What is left out, and why.
     pub fn reason(&self) -> String {
         match self {
-            Self::Fault { name, why } => format!("{name} ({why})"),
+            Self::Fault { name, why } | Self::Unavailable { name, why } => format!("{name} ({why})"),
             Self::Everything => {
                 "no faults are injected: the system file has neither [external.ssh] nor [external.commands]"
                     .to_owned()
@@ -122,7 +124,7 @@ impl Settings {
     /// What to change, if the store must keep its data when all nodes are killed, but hides its files from the default
     /// power failures.
     pub fn untested_durability(&self) -> Option<String> {
-        let is_hidden = |it: &LeftOut| matches!(it, LeftOut::Fault { why, .. } if why == NO_DATA);
+        let is_hidden = |it: &LeftOut| matches!(it, LeftOut::Unavailable { why, .. } if why == NO_DATA);
         let has_outage = self
             .families
             .iter()
@@ -264,12 +266,24 @@ pub(super) fn default_set(
                 .all(|it| !exclusions.permit(it) || may_hit_excluded(it));
             is_excluded.then(|| EXCLUDED.to_owned())
         };
+        let is_promised = match name {
+            _ if !matches!(spec, ClusterSpec::Lab(_)) || unpromised().is_some() => false,
+            _ if leaderless && at_leaders(name) => false,
+            _ if needs_disk || matches!(name, "power-failure" | "torn-write") => {
+                !piped && system.defaults.durability == Durability::Acknowledged
+            }
+            _ => name.starts_with("clock") || why_not(name).is_none(),
+        };
         match impossible
             .or_else(unpromised)
             .or_else(|| why_not(name))
             .or_else(no_disk)
         {
             None => usual.push(name.to_owned()),
+            Some(why) if is_promised => left_out.push(LeftOut::Unavailable {
+                name: name.to_owned(),
+                why,
+            }),
             Some(why) => left_out.push(LeftOut::Fault {
                 name: name.to_owned(),
                 why,

@@ -10,7 +10,7 @@ mod names;
 mod omitted;
 mod scenario;
 pub(crate) mod schedule;
-mod scope;
+pub(crate) mod scope;
 mod spec;
 pub(crate) mod storm;
 mod task;

@@ -1,9 +1,12 @@
 //! Checks that a run can take each step of its scenarios.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail};
 use nemesis::fault::HoldPoint;
 use nemesis::fault::script::{Condition, Point, Step, Verb};
-use nemesis::{FaultKind, FaultSpec, Target};
+use nemesis::plan::{FaultPlan, FaultStep};
+use nemesis::{FaultKind, FaultSpec, Span, Target};
 use ordeal_cluster::ClusterSpec;
 use ordeal_model::AnyWorkload;
 use ordeal_model::scenario::place;
@@ -11,7 +14,8 @@ use ordeal_model::scenario::place;
 use super::scope::refusal;
 use super::{Settings, triggers};
 
-/// Refuses a script with a step that the cluster cannot take, or that exceeds what the system promises to survive.
+/// Refuses a script with a step that the cluster cannot take, and a script or a plan that exceeds what the system
+/// promises to survive.
 pub(super) fn check(config: &Settings, cluster: &ClusterSpec) -> Result<()> {
     for script in config.families.iter().flatten().filter_map(FaultSpec::script) {
         let mut wiped = Wiped::default();
@@ -26,7 +30,50 @@ pub(super) fn check(config: &Settings, cluster: &ClusterSpec) -> Result<()> {
             }
         }
     }
-    Ok(())
+    config
+        .plan
+        .iter()
+        .try_for_each(|(path, plan)| match fatal_wipe(config, plan) {
+            Some((at, why)) => bail!("{}, the wipe at {at}: {why}", path.display()),
+            None => Ok(()),
+        })
+}
+
+/// When a plan first has too many wipes at once, and why those are too many.
+fn fatal_wipe(config: &Settings, plan: &FaultPlan) -> Option<(Span, String)> {
+    let wipes = plan.steps.iter().filter_map(|step| match &step.fault.kind {
+        FaultKind::Wipe { target } => Some((step, target)),
+        _ => None,
+    });
+    wipes.clone().find_map(|(step, _)| {
+        let is_active = |other: &FaultStep| {
+            other.at == step.at || (other.at.0..other.at.0 + other.lasting.0).contains(&step.at.0)
+        };
+        let mut named = BTreeSet::new();
+        let mut others = 0;
+        for (_, target) in wipes.clone().filter(|(other, _)| is_active(other)) {
+            match target {
+                Target::Named(nodes) => named.extend(nodes),
+                _ => others += target.count(config.nodes),
+            }
+        }
+        Some((step.at, too_many_wipes(config, named.len() + others)?))
+    })
+}
+
+/// Why it is unfair to empty this many disks at once, if no replicated store could keep its data.
+fn too_many_wipes(config: &Settings, disks: usize) -> Option<String> {
+    // With roles, the file does not say which nodes hold the data.
+    let are_replicas = config.system.uses_disk() && config.system.deployment.roles.is_empty();
+    let is_fatal = disks > Target::Minority.count(config.nodes) || disks >= config.nodes;
+    (are_replicas && is_fatal).then(|| {
+        format!(
+            "it leaves {} of {} disks empty at once, which may hold every copy of an acknowledged write; wipe fewer, or \
+             heal and wait between the wipes",
+            disks.min(config.nodes),
+            config.nodes
+        )
+    })
 }
 
 /// The disks that a script has wiped, and that the other nodes have had no time to refill.
@@ -53,16 +100,7 @@ impl Wiped {
             Target::Named(nodes) if nodes.len() > 1 => nodes.len(),
             _ => general.count(config.nodes),
         };
-        // With roles, the file does not say which nodes hold the data.
-        let are_replicas = config.system.uses_disk() && config.system.deployment.roles.is_empty();
-        let is_fatal = self.disks > Target::Minority.count(config.nodes) || self.disks >= config.nodes;
-        (are_replicas && is_fatal).then(|| {
-            format!(
-                "it leaves {} of {} disks empty at once, which may hold every copy of an acknowledged write; wipe \
-                 fewer, or heal and wait between the wipes",
-                self.disks, config.nodes
-            )
-        })
+        too_many_wipes(config, self.disks)
     }
 }
 

@@ -4,10 +4,15 @@ use anyhow::{Result, bail};
 use nemesis::backend::lab::MAX_NODES;
 use nemesis::plan::FAULT_NAMES;
 use nemesis::{Exclusions, FaultSpec};
+use ordeal_model::scenario::PREFIX;
 use ordeal_model::{AnyWorkload, Dependency, System, nearest};
 
 use super::hold::Hold;
 use super::names::{at_a_node, resolve};
+
+/// The names that exclude an item of a hunt's checklist which is neither a fault nor a workload.
+pub const CRASH_STATES: &str = "crash-states";
+pub const SNAPSHOT_TRANSFER: &str = "snapshot-transfer";
 
 fn faults_named(name: &str, system: &System, dependencies: &[Dependency]) -> Option<Vec<FaultSpec>> {
     resolve(name, system, MAX_NODES, dependencies).or_else(|| at_a_node(name).map(|(_, fault)| vec![fault]))
@@ -34,8 +39,14 @@ pub fn exclusions(
     nodes: usize,
     dependencies: &[Dependency],
 ) -> Result<Exclusions> {
-    let is_unknown =
-        |name: &&String| !is_workload(name, system) && faults_named(name, system, dependencies).is_none();
+    let is_item = |name: &str| {
+        let scenario = name.strip_prefix(PREFIX);
+        [CRASH_STATES, SNAPSHOT_TRANSFER].contains(&name)
+            || scenario.is_some_and(|it| system.scenarios.contains_key(it))
+    };
+    let is_unknown = |name: &&String| {
+        !is_item(name) && !is_workload(name, system) && faults_named(name, system, dependencies).is_none()
+    };
     if let Some(name) = names.iter().find(is_unknown) {
         let workloads = AnyWorkload::all_of(system).map(|it| -> &str { it.name() });
         let own = system.deployment.faults.keys().map(String::as_str);

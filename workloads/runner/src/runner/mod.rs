@@ -256,7 +256,9 @@ impl Run<'_> {
     ) -> Result<Option<Note>> {
         let (load, steering) = self.steered_load(|load| load);
         let mut driver = self.fault_driver(workers, recording, startup, &steering);
-        workers.steering = (!self.config.families.is_empty()).then_some(steering);
+        // Without faults, a fixed number of operations or a very high rate is a measurement, which an audit would distort.
+        let is_measurement = self.config.ops.is_some() || self.config.rate > GREATEST_RATE;
+        workers.steering = (!self.config.families.is_empty() || !is_measurement).then_some(steering);
 
         let load = self
             .load_under_faults(workers, load, &mut driver, recording)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use checker::history::{History, Operation};
 use ordeal_cluster::is_link_fault;
-use ordeal_judge::{Conduct, lasting_errors, mutates};
+use ordeal_judge::{Conduct, lasting_errors, mutates, never_served};
 use ordeal_model::{Blamed, Contrast, Stall};
 
 use super::Controls;
@@ -26,7 +26,8 @@ pub(super) fn run(controls: &Controls<'_>, blamed: Blamed) -> Result<Contrast> {
     match blamed {
         Blamed::Faults => {
             let (folder, stalls) = finished(controls, without_faults(controls)?)?;
-            Ok(Contrast::without_faults(folder, stalls))
+            let unserved = never_served(&history_of(&controls.folder.join(&folder))?);
+            Ok(Contrast::without_faults(folder, stalls, unserved))
         }
         Blamed::Addresses => {
             let (folder, failures) = finished(controls, with_same_addresses(controls)?)?;

@@ -13,7 +13,7 @@ use crate::campaign::reduce::ReductionArgs;
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HuntArgs {
     /// Time to search, summed over resumed hunts. Confirming and reducing a finding come on top. Default: 5m, or until
-    /// the classic scenarios are done
+    /// the checklist is complete
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub(crate) budget: Option<Duration>,
     /// Stop after this many runs, even if budget is left
@@ -44,7 +44,7 @@ pub(crate) struct HuntArgs {
 }
 
 impl HuntArgs {
-    /// The time to search. Without `--budget`, the classic scenarios may take longer.
+    /// The time to search. Without `--budget`, the open items of the checklist may take longer.
     pub(super) fn budget(&self) -> Duration {
         self.budget.unwrap_or(Duration::from_secs(300))
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ordeal_crash::{Crash, CrashArgs};
-use ordeal_runner::{Flag, RunSpec, fuse_error};
+use ordeal_runner::{CRASH_STATES, Flag, RunSpec, fuse_error};
 
 use super::args::HuntArgs;
 use super::space::Space;
@@ -31,7 +31,7 @@ const FEW_WRITES: (u32, u32) = (16, 64);
 pub(super) enum Absence {
     /// The flags or the system file rule them out.
     Excluded(String),
-    /// The store promises to survive them, but this machine cannot test that.
+    /// The store promises to survive them, but this machine or these flags cannot test that.
     Impossible(String),
 }
 
@@ -42,6 +42,8 @@ pub(super) struct Planned {
     loads: Vec<Load>,
     /// The hunt's budget.
     budget: Duration,
+    /// Whether `--budget` has set it, so that no turn may exceed it.
+    is_limited: bool,
     /// How long a turn may wait for the store to recover from one state.
     recovery_limit: Duration,
     pub(super) is_cluster: bool,
@@ -79,12 +81,11 @@ impl Load {
 }
 
 /// Why the flags or the place of the nodes rule out crash states, if they do.
-fn obstacle(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Option<&'static str> {
+fn obstacle(typed: &RunSpec, space: &Space) -> Option<&'static str> {
     let config = &space.config;
     let reasons = [
-        (args.runs.is_some(), "--runs counts only runs"),
+        (space.excludes(CRASH_STATES), "they are excluded"),
         (!typed.omits(Flag::Nemesis), "--nemesis names the faults"),
-        (typed.simulate, "they do not work with --simulate"),
         (
             typed.except.iter().any(|name| name == "power-failure"),
             "--except has power-failure",
@@ -115,23 +116,33 @@ impl Moment {
 
 impl Planned {
     pub(super) fn new(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Result<Self, Absence> {
-        let planned = Self::in_scope(args, typed, space).map_err(Absence::Excluded)?;
-        let config = &space.config;
-        let lack = match config.is_on_loopback() {
-            true => Some("the nodes are plain processes".to_owned()),
-            false => fuse_error().map(|why| why.to_string()),
+        let mut planned = Self::in_scope(args, typed, space).map_err(Absence::Excluded)?;
+        let shortest = planned.loads.iter().map(Load::shortest).min().unwrap_or_default();
+        planned.loads.retain(|it| it.shortest() <= args.budget() / SHARE);
+        let lack = if space.config.is_on_loopback() {
+            Some("the nodes are plain processes".to_owned())
+        } else if typed.simulate {
+            Some("they do not work with --simulate".to_owned())
+        } else if args.runs.is_some() {
+            Some("--runs counts only runs".to_owned())
+        } else if planned.loads.is_empty() {
+            Some(format!(
+                "they need a budget of {}",
+                nemesis::Span(shortest * SHARE)
+            ))
+        } else {
+            fuse_error()
         };
-        let is_excluded = config.system.scope.except.iter().any(|it| it == "power-failure");
         match lack {
             None => Ok(planned),
-            Some(why) if is_excluded => Err(Absence::Excluded(why)),
+            Some(why) if space.excludes("power-failure") => Err(Absence::Excluded(why)),
             Some(why) => Err(Absence::Impossible(why)),
         }
     }
 
     /// Fails with the reason why no machine would give this hunt crash states.
     fn in_scope(args: &HuntArgs, typed: &RunSpec, space: &Space) -> Result<Self, String> {
-        if let Some(why) = obstacle(args, typed, space) {
+        if let Some(why) = obstacle(typed, space) {
             return Err(why.to_owned());
         }
         let config = &space.config;
@@ -163,11 +174,6 @@ impl Planned {
             })?;
             if is_cluster && !load.has_trials {
                 Err("the nodes cannot be recorded as a cluster; try `workloads crash`".to_owned())
-            } else if args.budget() / SHARE < load.shortest() {
-                Err(format!(
-                    "they need a budget of {}",
-                    nemesis::Span(load.shortest() * SHARE)
-                ))
             } else {
                 Ok(load)
             }
@@ -179,6 +185,7 @@ impl Planned {
         Ok(Self {
             loads: all.into_iter().flatten().collect(),
             budget: args.budget(),
+            is_limited: args.budget.is_some(),
             recovery_limit: config.least_recovery_limit(),
             is_cluster,
         })
@@ -200,7 +207,7 @@ impl Planned {
     }
 
     /// Whether a turn should start now. The turns are spread over the budget. Those of a cluster begin a little later,
-    /// because they keep the processors busy, and the classic scenarios find shallow bugs sooner.
+    /// because they keep the processors busy, and the first scenarios find shallow bugs sooner.
     pub(super) fn is_due(&self, turns: &Turns, elapsed: Duration) -> bool {
         let delay = if self.is_cluster {
             self.portion(turns) / 2
@@ -246,14 +253,21 @@ impl Planned {
         (budget >= load.shortest() && starts >= STARTS).then_some(job)
     }
 
-    /// The turn with which a hunt without `--budget` ends, unless one has checked the states that a pass requires. It
-    /// ends as soon as it has checked those that are left.
-    pub(super) fn last_job(&self, turns: &Turns) -> Option<Job> {
-        let load = (self.loads.first()).filter(|_| turns.judged.iter().all(Turn::is_unfinished))?;
+    /// Whether a closing turn may start beside the runs. The first half of the budget is left to the usual turns, and so
+    /// is a `--budget` that could hardly finish one.
+    pub(super) fn may_close(&self, turns: &Turns, elapsed: Duration) -> bool {
+        let has_time = !self.is_limited || self.budget.saturating_sub(elapsed) >= ordeal_crash::LONGEST / 3;
+        !turns.judged.is_empty() && elapsed >= self.budget / 2 && has_time
+    }
+
+    /// The turn that checks only the states that the checklist still needs, if it needs any.
+    pub(super) fn closing_job(&self, turns: &Turns, elapsed: Duration) -> Option<Job> {
+        let load = self.loads.first().filter(|_| !turns.checklist().is_complete())?;
         let args = CrashArgs {
             enough: Some(0),
-            // A cluster has this much time by default, and a larger budget would lengthen its recording.
-            budget: (!load.has_trials).then_some(ordeal_crash::LONGEST),
+            within: self
+                .is_limited
+                .then(|| self.budget.saturating_sub(elapsed) * 9 / 10),
             ..load.after(turns)
         };
         Some(Job {

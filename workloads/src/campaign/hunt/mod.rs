@@ -1,6 +1,7 @@
 //! `workloads hunt`: searches over loads and fault plans until a run is invalid or the budget ends.
 //!
-//! `space.rs` determines what the system supports and guarantees. `table.rs` lists the scenarios, storms and holds, and
+//! `space/` determines what the system supports and guarantees, and `goals.rs` what a pass needs.
+//! `table.rs` lists the scenarios, storms and holds, and
 //! `schedule.rs` decides which goes next. `search/` builds its run, with a load from `load.rs`. `observe.rs` and
 //! `executed.rs` read a finished run, and `summary.rs` reports. Every run is an ordinary `workloads run`, so a finding
 //! reproduces without the hunt.
@@ -48,7 +49,7 @@ use report::summary::Summary;
 use report::{functions, page};
 use runs::executed::Executed;
 use runs::experiment::{Entry, Experiment, Faults};
-use runs::observe::{Behaviours, Observation};
+use runs::observe::Observation;
 use runs::started;
 use search::Search;
 use space::Space;
@@ -69,6 +70,8 @@ const GRACE: Duration = Duration::from_secs(3);
 /// in its budget.
 const SLOW_FAILOVER: Duration = Duration::from_secs(2);
 
+/// A hunt gives up on its crash states after this many turns that had no other aim.
+const CLOSING_TURNS: usize = 2;
 /// The most findings that one invocation reduces.
 const MOST_REDUCED: u32 = 5;
 /// The number of runs of each bug whose folders are kept whole.
@@ -213,7 +216,7 @@ impl Hunt {
                 write_whole(spec.plan_file.insert(plan.to_owned()), steps.to_json().as_bytes())?;
             }
             // That workload has default faults of its own.
-            _ if is_exercise => {
+            _ if is_exercise && experiment.script().is_none() => {
                 if let Some(chosen) = &self.space.chosen_faults {
                     spec.give(Flag::Nemesis).nemesis.clone_from(chosen);
                 }
@@ -250,7 +253,6 @@ struct RunningHunt<'a> {
     hunt: &'a Hunt,
     out: &'a Path,
     journal: HuntJournal,
-    known: Behaviours,
     /// How long earlier invocations have searched.
     earlier: Duration,
     started: Instant,
@@ -260,8 +262,8 @@ struct RunningHunt<'a> {
     width: usize,
     /// `None` if no further turn of the crash states may start.
     crash: Option<&'a crash::Planned>,
-    /// Whether this invocation has started the turn with which a hunt ends.
-    has_closed: bool,
+    /// How many turns this invocation has started only to finish the crash states of the checklist.
+    closing_turns: usize,
     /// Whether this invocation of `hunt` has already tried to choose its first job.
     has_started: bool,
     /// Whether [`Self::advise`] has already checked the failover time. The next field records the same for the budget.
@@ -272,8 +274,6 @@ struct RunningHunt<'a> {
 
 impl<'a> RunningHunt<'a> {
     fn new(hunt: &'a Hunt, out: &'a Path, journal: HuntJournal) -> Self {
-        let mut known = Behaviours::default();
-        (journal.entries().iter()).for_each(|entry| known.extend(&entry.observation.new));
         let last_run = Duration::from_secs_f64(journal.entries().last().map_or(0.0, |entry| entry.elapsed_s));
         Self {
             earlier: last_run.max(journal.turns.ended()),
@@ -281,7 +281,7 @@ impl<'a> RunningHunt<'a> {
             broken: 0,
             width: 1,
             crash: None,
-            has_closed: false,
+            closing_turns: 0,
             has_started: false,
             has_timed_failover: false,
             has_checked_budget: false,
@@ -289,7 +289,6 @@ impl<'a> RunningHunt<'a> {
             hunt,
             out,
             journal,
-            known,
         }
     }
 
@@ -362,7 +361,7 @@ impl<'a> RunningHunt<'a> {
             && self.summary().is_short_of_time()
         {
             nemesis::say!(
-                "  the budget may be too short to try everything once; the closing table will name a sufficient one"
+                "  the budget may be too short to try everything once; the hunt will name a sufficient one"
             );
         }
     }
@@ -507,8 +506,9 @@ impl RunningHunt<'_> {
         // The executor learns from a run how many clusters fit beside a turn.
         if !is_first
             && running.iter().all(|it| matches!(it, Pending::Run(..)))
-            && let Some(turn) = self.crash_turn(&search, false)
+            && let Some((turn, is_closing)) = self.crash_turn(&search, false)
         {
+            self.closing_turns += usize::from(is_closing);
             return Ok(Some(turn));
         }
         let has_ended = running.is_empty();
@@ -536,9 +536,9 @@ impl RunningHunt<'_> {
         if next.is_none() && hunt.args.budget.is_none() {
             next = first_of(search.in_overtime(), search::OVERTIME, None);
         }
-        if next.is_none() && hunt.args.budget.is_none() && has_ended && !self.has_closed {
-            next = self.crash_turn(&Search::new(&hunt.space, &hunt.args, past, left), true);
-            self.has_closed = true;
+        if next.is_none() && hunt.args.budget.is_none() && has_ended {
+            next = self.crash_turn(&search, true).map(|(turn, _)| turn);
+            self.closing_turns += 1;
         }
         if let Some((_, Pending::Run(run, _))) = &next {
             started::add(self.out, &run.0)?;
@@ -548,9 +548,9 @@ impl RunningHunt<'_> {
             .map_or(Ok(next), Err)
     }
 
-    /// The next turn of the crash states, if one is due, or if the hunt `is_over` without one. It needs the startup time
-    /// that the first run measures.
-    fn crash_turn(&self, search: &Search<'_>, is_over: bool) -> Option<(Job, Pending)> {
+    /// The next turn of the crash states, if one is due or the hunt `is_over`, and whether it is a closing turn. It needs
+    /// the startup time that the first run measures.
+    fn crash_turn(&self, search: &Search<'_>, is_over: bool) -> Option<((Job, Pending), bool)> {
         let is_measured = !self.journal.entries().iter().all(Entry::is_broken);
         let now = Moment {
             elapsed: self.elapsed(),
@@ -559,11 +559,13 @@ impl RunningHunt<'_> {
         };
         let planned = self.crash.filter(|_| is_measured)?;
         let turns = &self.journal.turns;
-        let job = match is_over {
-            true => planned.last_job(turns),
-            false => (planned.job(turns, now)).filter(|_| planned.is_due(turns, now.elapsed)),
-        };
-        Some((job?, Pending::CrashTurn(planned.allotment(turns, now))))
+        let may_close =
+            self.closing_turns < CLOSING_TURNS && (is_over || planned.may_close(turns, now.elapsed));
+        let closing = planned.closing_job(turns, now.elapsed).filter(|_| may_close);
+        let usual = || (planned.job(turns, now)).filter(|_| !is_over && planned.is_due(turns, now.elapsed));
+        let is_closing = closing.is_some();
+        let pending = Pending::CrashTurn(planned.allotment(turns, now));
+        Some(((closing.or_else(usual)?, pending), is_closing))
     }
 
     /// The job for the hunt's run of this `number`, which may take the time that is `left`.
@@ -646,7 +648,6 @@ impl RunningHunt<'_> {
         }
         // A cluster gets a second attempt, since any of its nodes may have been starved.
         (self.crash).take_if(|it| turns.failures.len() > usize::from(it.is_cluster));
-        self.has_closed &= turns.failures.is_empty();
         turns.tidy();
         page::write(&self.summary(), self.out)
     }
@@ -661,10 +662,11 @@ impl RunningHunt<'_> {
         if let Some(folder) = &ran.folder {
             functions::add_run(self.out, folder)?;
         }
-        let observation = (ran.folder.as_ref()).map(|folder| Observation::of(folder, &self.known));
+        let observation = (ran.folder.as_ref()).map(|folder| Observation::of(folder));
         let mut observation = observation.unwrap_or_default();
         if let Some(results) = &ran.results {
             observation.doubts = results.assessment().doubts().iter().map(|it| it.kind).collect();
+            observation.ticks = results.ticks();
         }
         let planned = experiment.plan().map(|plan| plan.steps).unwrap_or_default();
         let entry = Entry {
@@ -675,7 +677,6 @@ impl RunningHunt<'_> {
             observation,
             elapsed_s: self.elapsed().as_secs_f64(),
         };
-        self.known.extend(&entry.observation.new);
         self.broken = if entry.is_broken() { self.broken + 1 } else { 0 };
         self.journal.keep(entry.clone())?;
         started::remove(self.out, &entry.experiment);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ordeal_crash::{Coverage, FindingResult, Summary};
-use ordeal_judge::search::prevents_pass;
+use ordeal_judge::checklist::{Checklist, State, Topic};
 use ordeal_judge::{Assessment, Demands, Review};
 use ordeal_model::{DoubtKind, Grade, folders, owned};
 use serde::{Deserialize, Serialize};
@@ -145,6 +145,16 @@ impl Turns {
         (self.judged.iter()).any(|it| it.summary.assessment().grade() == Grade::Fail)
     }
 
+    /// What they have ticked together, and the situations that they have left open.
+    pub(super) fn checklist(&self) -> Checklist {
+        let mut all = Checklist::default();
+        let lines = self.judged.iter().flat_map(|it| it.summary.checklist.lines());
+        for line in lines.filter(|it| it.item.topic == Topic::CrashStates || it.state == State::Done) {
+            all.add(line.clone());
+        }
+        all
+    }
+
     /// Their combined result, if there was one. A last turn without a verdict yields only to a finding.
     pub(super) fn stage(&self) -> Option<CrashStage> {
         if let Some(why) = self.failures.last().filter(|_| !self.has_new_finding()) {
@@ -154,7 +164,7 @@ impl Turns {
         }
         let mut all = Vec::from_iter(self.judged.iter().map(Turn::stage));
         let worst = all.iter().position(|it| it.assessment.grade() == Grade::Fail);
-        let worst = worst.or_else(|| all.iter().position(|it| prevents_pass(&it.assessment)));
+        let worst = worst.or_else(|| all.iter().position(|it| it.assessment.has_suspicion()));
         let finished = || self.judged.iter().rposition(|it| !it.is_unfinished());
         let mut stage = all.remove(worst.or_else(finished).or(all.len().checked_sub(1))?);
         all.into_iter().for_each(|it| stage.add(it));
@@ -221,7 +231,7 @@ impl CrashStage {
         };
         let demands = Demands {
             has_deadlines: stage.findings.iter().all(|it| it.may_be_slowness),
-            must_pass: prevents_pass(&stage.assessment),
+            must_pass: stage.assessment.has_suspicion(),
             ..Demands::default()
         };
         match run.company.review(Some(&stage.assessment), demands) {
@@ -231,13 +241,7 @@ impl CrashStage {
     }
 
     fn of(folder: &Path, summary: &Summary) -> Self {
-        let (whole, is_cluster) = (summary.assessment(), !summary.by_situation.is_empty());
-        // A cluster's situation may fail to come about, as a scenario's may.
-        let doubts = whole
-            .doubts()
-            .iter()
-            .filter(|it| !is_cluster || it.kind != DoubtKind::SituationMissed);
-        let assessment = Assessment::new(whole.findings.clone(), doubts.cloned());
+        let assessment = summary.assessment();
         Self {
             headline: summary.headline.clone(),
             states_checked: summary.states_checked,
@@ -245,7 +249,7 @@ impl CrashStage {
             findings: summary.findings.clone(),
             report: folder.join("report.html"),
             began_s: 0.0,
-            inconclusive: whole.listed_doubts().pop(),
+            inconclusive: assessment.listed_doubts().pop(),
             assessment,
         }
     }

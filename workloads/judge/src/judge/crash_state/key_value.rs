@@ -1,4 +1,4 @@
-//! The rule for sets, appends, deletes and transactions of sets, whose keys are read with `get`.
+//! The rule for sets, appends, deletes, swaps and transactions of sets, whose keys are read with `get`.
 
 use checker::history::Value;
 use ordeal_model::{Encoding, Invocation};
@@ -112,6 +112,10 @@ pub fn apply(state: &mut Observed, write: &Invocation) {
                     .map(|part| part.as_str().unwrap_or_default())
                     .concat(),
             )
+        }),
+        "cas" => change(&write.key, &|old| match write.value.as_list() {
+            Some([expected, new]) if expected == old => new.clone(),
+            _ => old.clone(),
         }),
         "txn" => {
             for set in write.value.to_json()["then"].as_array().into_iter().flatten() {

@@ -42,6 +42,8 @@ pub enum Baseline<'a> {
     Control(Option<&'a Contrast>),
     /// No control is possible, so the very same request must have worked earlier in the run.
     SameRequest,
+    /// The run had no faults, so a control would only repeat it.
+    NoFaults,
 }
 
 impl Baseline<'_> {
@@ -50,6 +52,10 @@ impl Baseline<'_> {
     pub(super) fn why_not_a_bug(self, stall: &Stall) -> Option<String> {
         match self {
             Self::Control(Some(Contrast::Skipped)) | Self::SameRequest => None,
+            Self::NoFaults => Some(
+                "The store has a limit, is overloaded, or has a bug that needs no fault. See its logs"
+                    .to_owned(),
+            ),
             Self::Control(Some(Contrast::Finished {
                 folder,
                 failures,
@@ -131,6 +137,20 @@ pub(crate) fn needs_control(history: &History, conduct: &Conduct, coverage: &Cov
 
 pub(super) fn has_failed_audit(history: &History) -> bool {
     audits(history).any(|(_, it)| !it.failures.is_empty())
+}
+
+pub(super) fn has_last_audit(history: &History) -> bool {
+    audits(history).any(|(_, it)| it.is_last)
+}
+
+/// The functions that a control has sent, and that never worked in it. Its audit does not repeat those.
+pub fn never_served(history: &History) -> Vec<String> {
+    let mut functions = BTreeMap::<&str, bool>::new();
+    for operation in history.operations() {
+        *functions.entry(operation.f()).or_default() |= operation.outcome() == Outcome::Ok;
+    }
+    let unserved = functions.into_iter().filter(|(_, has_worked)| !has_worked);
+    unserved.map(|(f, _)| f.to_owned()).collect()
 }
 
 /// What a control did not recover from. `None` if it ended before it could tell, or if nothing ever worked in it.

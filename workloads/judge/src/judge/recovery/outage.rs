@@ -76,7 +76,7 @@ impl<'a> Outage<'a> {
             .clone()
             .find(|it| is_alike(it) && has_error(it))
             .map_or(began, |it| end_of(*it));
-        let extent = if is_of_round {
+        let extent = if is_of_round || failure.is_intermittent {
             Extent::Function
         } else if !all.iter().any(|it| it.invoked_at() > began && has_result(*it)) {
             Extent::Everything
@@ -144,8 +144,13 @@ impl<'a> Outage<'a> {
     pub(super) fn observation(&self) -> String {
         let FailingRequest { key, node, error, .. } = self.failure;
         let key = key.as_ref().map(|key| format!(" of {key}")).unwrap_or_default();
+        let how = if self.failure.is_intermittent {
+            "most of the time "
+        } else {
+            ""
+        };
         format!(
-            "the {}{key} at {node} still failed after {} of retries, with no fault active and no other load: {error}",
+            "the {}{key} at {node} still failed {how}after {} of retries, with no fault active and no other load: {error}",
             self.function(),
             seconds(self.audit.lasted_ms)
         )
@@ -177,7 +182,7 @@ impl<'a> Outage<'a> {
     /// Why `baseline` does not show that the request can work, and what to do about it.
     pub(super) fn why_not_a_bug(&self, baseline: Baseline<'_>) -> Option<String> {
         match baseline {
-            Baseline::Control(_) => baseline.why_not_a_bug(&self.failure.stall()),
+            Baseline::Control(_) | Baseline::NoFaults => baseline.why_not_a_bug(&self.failure.stall()),
             Baseline::SameRequest => (!self.has_worked_exactly()).then(|| {
                 "The store may have a limit: this very request never worked, and Ordeal cannot start this cluster \
                  again for a control. Test it in the lab or with --cluster compose"

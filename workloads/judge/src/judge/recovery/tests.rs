@@ -136,10 +136,12 @@ fn control_decides_whether_a_stall_is_a_finding_whatever_its_error() {
         );
         let with_other_words = |function: &str| {
             let (function, error) = (function.to_owned(), "507 request QXZ".to_owned());
-            Contrast::without_faults("control/1".into(), vec![Stall { function, error }])
+            Contrast::without_faults("control/1".into(), vec![Stall { function, error }], Vec::new())
         };
         assert!(!is_finding(Some(&with_other_words("set"))), "{error}");
         assert!(is_finding(Some(&with_other_words("append"))), "{error}");
+        let unserved = Contrast::without_faults("control/1".into(), Vec::new(), vec!["set".to_owned()]);
+        assert!(!is_finding(Some(&unserved)), "{error}");
         assert!(!is_finding(Some(&inconclusive)) && !is_finding(None), "{error}");
     }
 }

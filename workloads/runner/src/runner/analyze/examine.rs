@@ -51,6 +51,7 @@ fn explain<'a>(checked: &'a Checked<'a>, judgement: &Judgement<'_>) -> Result<Ex
     );
     let mut details = Details {
         assessment: assessment.clone(),
+        checklist: judgement.checklist.clone(),
         dumps: checked.dump_check(),
         incidents: judgement.incidents.clone(),
         follow_up: follow_up::of(dir, findings, &metadata.known_bugs, &doubts),

@@ -89,7 +89,9 @@ fn print(brief: &Brief, examined: &Examined<'_>) {
     match outcome {
         // End with the next command.
         Validity::Invalid => nemesis::say!("\n{coverage}\n\n{verdict}"),
-        Validity::Valid | Validity::Unknown => nemesis::say!("\n{verdict}\n\n{coverage}"),
+        Validity::Valid | Validity::Unknown => {
+            nemesis::say!("\n{verdict}\n\n{}\n{coverage}", examined.details.checklist.text());
+        }
     }
     let again = &examined.metadata.again;
     if !again.is_empty() && outcome != Validity::Valid && examined.details.follow_up.replay.is_none() {

@@ -78,6 +78,7 @@ pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined<'_>, 
         findings: assessment.findings.clone(),
         doubts: assessment.listed_doubts(),
         reasons: Some(assessment.doubts().to_vec()),
+        checklist: details.checklist.clone(),
         notes,
         violation: checked
             .analysis()

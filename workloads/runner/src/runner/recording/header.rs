@@ -2,6 +2,7 @@
 
 use checker::broker::QueuePromise;
 use checker::history::Header;
+use nemesis::{FaultKind, FaultSpec};
 use ordeal_cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use ordeal_judge::consistency::Consistency;
 use ordeal_judge::{
@@ -15,6 +16,8 @@ use crate::runner::{GREATEST_RATE, Run};
 
 /// The fraction of the planned operations that must succeed for the run to be conclusive.
 const LEAST_SHARE: f64 = 0.02;
+/// An operation with this share of the load must succeed even during a short scenario.
+const COMMON: f64 = 0.2;
 
 /// The field of a history's header that says what the kind of cluster could not test.
 pub(crate) const NOT_TESTED: &str = "not-tested";
@@ -150,7 +153,7 @@ impl Run<'_> {
                 .collect();
             return Plan {
                 faults,
-                ..Plan::default()
+                ..self.named_parts()
             };
         }
         let (load, timing) = (config.load().expect("checked with the settings"), config.timing());
@@ -162,11 +165,12 @@ impl Run<'_> {
             of_f.map(|(_, all)| (part, all * share))
         };
         let parts = load.parts().into_iter().filter_map(part);
-        let while_loaded = shares
-            .iter()
-            .copied()
-            .chain(parts)
-            .map(|(f, share)| (LOAD, f, of(share)));
+        let named = self.named_parts();
+        // A scenario decides how much is done under load. The last audit tries the rarer operations.
+        let is_scripted = !named.scenarios.is_empty() && named.scenarios.len() == config.families.len();
+        let while_loaded = (shares.iter().copied().chain(parts))
+            .filter(|(_, share)| !is_scripted || *share >= COMMON)
+            .map(|(f, share)| (LOAD, f, if is_scripted { 1 } else { of(share) }));
         let asked = match config.system.clients {
             Clients::All if !config.system.sends_on() => self.cluster.serving().len() as u64,
             Clients::All | Clients::First => 1,
@@ -203,6 +207,33 @@ impl Run<'_> {
             fails_over: config.promises_failover(),
             churn: config.workload.is_about_members(),
             replicas: self.cluster.compared_replicas(&config.system),
+            is_calm: config.families.is_empty(),
+            ..named
+        }
+    }
+
+    /// The parts of the plan that tell the judge what the system file and the flags have named.
+    fn named_parts(&self) -> Plan {
+        let (config, deployment) = (self.config, &self.config.system.deployment);
+        let scripts = config.families.iter().flatten().filter_map(FaultSpec::script);
+        let role = |name: &String| {
+            let members = deployment.members(name, config.nodes)?;
+            let names = Vec::from_iter(members.iter().map(ToString::to_string));
+            (names.len() < config.nodes).then(|| (name.clone(), names))
+        };
+        let damage = |name: &String| {
+            let fault = deployment.faults_named(name, config.nodes)?.pop()?.kind;
+            matches!(fault, FaultKind::Damage { .. }).then(|| (name.clone(), fault))
+        };
+        Plan {
+            // The scripts of a plan include its recorded storms, which are no scenarios.
+            scenarios: (scripts.filter(|_| config.plan.is_none()))
+                .map(|it| it.name.clone())
+                .collect(),
+            roles: deployment.roles.keys().filter_map(role).collect(),
+            damages: deployment.faults.keys().filter_map(damage).collect(),
+            longest_timeout_ms: (config.system.defaults.longest_timeout).map(|it| it.0.as_millis() as u64),
+            ..Plan::default()
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use nemesis::fault::link::Probability;
 use nemesis::fault::{DiskFault, MembershipChange, StormPart};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Span, Target};
+use ordeal_judge::checklist::Topic;
 use ordeal_model::Situation;
 use ordeal_runner::triggers::holds_fsyncs;
 use ordeal_runner::{changes_version, promises_recovery};
@@ -580,7 +581,17 @@ pub(crate) fn actions(plan: &mut Timeline<'_>) -> Option<()> {
 /// Files are damaged, and the damaged node gets chances to lead.
 pub(crate) fn damage(plan: &mut Timeline<'_>) -> Option<()> {
     let damages = plan.matching(is_damage)?;
-    let mut deck = plan.deck(damages);
+    // The file's own damage goes first, until each kind has taken effect.
+    let is_open = |name: &str| {
+        !plan
+            .past
+            .iter()
+            .any(|it| it.observation.has_ticked(&Topic::Fault.of(name)))
+    };
+    let open = plan.faults.own_faults.iter().filter(|(name, _)| is_open(name));
+    let open =
+        Vec::from_iter(open.filter_map(|(_, faults)| faults.iter().find(|it| damages.contains(it)).cloned()));
+    let mut deck = open.into_iter().chain(plan.deck(damages));
     let elections = plan.named(&["kill-leader", "kill-leader", "kill-all"]);
     plan.wait(800..2000);
     while plan.has_time() {

@@ -1,8 +1,8 @@
 //! What a hunt prints and writes.
 
+pub(super) mod checklist;
 pub(super) mod functions;
 pub(super) mod lines;
 pub(super) mod page;
-pub(super) mod reach;
 pub(super) mod summary;
 pub(super) mod verdict;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use ordeal_model::redacted::write_report;
-use ordeal_report::{Escaped, STYLE, document, markdown};
+use ordeal_report::{Escaped, STYLE, checklist_html, checklist_markdown, document, markdown};
 
 use super::functions;
 use super::lines::result;
@@ -33,13 +33,8 @@ fn text(summary: &Summary<'_>) -> String {
     for (topic, fact) in summary.facts() {
         let _ = writeln!(text, "- {topic}: {}", markdown(&fact));
     }
-    for (place, cells) in summary.table().enumerate() {
-        let row = cells.map(|cell| markdown(&cell)).join(" | ");
-        let _ = write!(
-            text,
-            "\n| {row} |{}",
-            if place == 0 { "\n|---|---|---|" } else { "" }
-        );
+    if let Some(checklist) = summary.shown_checklist() {
+        let _ = write!(text, "\n{}", checklist_markdown(checklist));
     }
     text + "\n"
 }
@@ -57,16 +52,11 @@ fn html(summary: &Summary<'_>, out: &Path) -> String {
         Escaped(&summary.sentence)
     );
     page.push_str(&bugs(summary, out));
-    page.push_str("</section>\n<h2>Coverage</h2>\n");
-    page.push_str("<table>\n");
+    page.push_str("</section>\n");
+    page.extend(summary.shown_checklist().map(checklist_html));
+    page.push_str("<h2>Totals</h2>\n<table>\n");
     for (topic, fact) in summary.facts() {
         let _ = writeln!(page, "<tr><th>{topic}</th><td>{}</td></tr>", Escaped(fact));
-    }
-    page.push_str("</table>\n<table>\n");
-    for (place, cells) in summary.table().enumerate() {
-        let tag = if place == 0 { "th" } else { "td" };
-        let cells = cells.map(|cell| format!("<{tag}>{}</{tag}>", Escaped(cell)));
-        let _ = writeln!(page, "<tr>{}</tr>", cells.concat());
     }
     page.push_str("</table>\n");
     page.extend(summary.functions.as_ref().map(functions::html));

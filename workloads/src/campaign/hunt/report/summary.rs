@@ -1,23 +1,23 @@
 //! The result of a hunt: its verdict, `hunt.json`, and the text for the terminal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ordeal_judge::checklist::{Checklist, Row};
 use ordeal_judge::count;
 use ordeal_judge::search::{Contribution, End};
 use ordeal_model::Grade;
 use ordeal_model::functions::FunctionCoverage;
 use serde::Serialize;
 
-use super::reach::{self, Row};
-use super::verdict::{Gaps, HuntVerdict, advised_minutes, needed_budget, verdict};
+use super::checklist;
+use super::verdict::{HuntVerdict, advised_minutes, needed_budget, verdict};
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::hunt::Hunt;
 use crate::campaign::hunt::runs::experiment::{Entry, Experiment, Scenario};
-use crate::campaign::hunt::runs::observe::{Behaviours, Kind};
-use crate::campaign::hunt::search::Search;
 use crate::campaign::hunt::search::schedule::List;
+use crate::campaign::hunt::search::{Choice, Search};
 use crate::campaign::hunt::turns::{CrashStage, Turns};
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Results, Tally, Verdict};
@@ -98,15 +98,13 @@ pub(crate) struct Summary<'a> {
     nodes: BTreeMap<String, usize>,
     faults: BTreeMap<String, usize>,
     failover_ms: Option<u64>,
-    reach: Vec<Row>,
-    /// The cells of the closing table. It has a row for each list, and one for each gap in coverage that a larger
-    /// budget alone would not close.
-    #[serde(skip)]
-    shown: Vec<[String; 3]>,
+    pub(crate) checklist: Checklist,
+    /// The entries of the lists that no conclusive run has had, and what the hunt leaves out. A pass needs none of them.
     pub(crate) skipped: Vec<String>,
-    behaviours: BTreeMap<Kind, usize>,
-    /// After each run: the seconds searched, and the behaviours seen.
-    coverage: Vec<(f64, usize)>,
+    /// How much of each list was tried, and how to try the rest.
+    #[serde(skip)]
+    tried: String,
+    unreached_assertions: Vec<&'a str>,
     #[serde(skip)]
     pub(crate) past: &'a [Entry],
 }
@@ -122,10 +120,8 @@ impl<'a> Summary<'a> {
         width: usize,
     ) -> Self {
         let (system, args, space) = (hunt.name(), &hunt.args, &hunt.space);
-        let (mut behaviours, mut coverage, mut faults) = (Behaviours::default(), Vec::new(), BTreeMap::new());
+        let mut faults = BTreeMap::new();
         for entry in past {
-            behaviours.extend(&entry.observation.new);
-            coverage.push((entry.elapsed_s, behaviours.count()));
             for (family, count) in &entry.observation.faults {
                 *faults.entry(family.clone()).or_default() += count;
             }
@@ -149,52 +145,29 @@ impl<'a> Summary<'a> {
             .collect();
         let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
         let crash = turns.stage();
-        let gaps = Gaps::of(hunt, past, turns, &items, needed_s);
-        let (grade, mut sentence) = verdict(past, crash.as_ref(), &gaps, end);
+        let enough = needed_s.filter(|it| *it > args.budget().as_secs_f64());
+        let more_time = if end != End::Finished {
+            Some("Let the hunt finish")
+        } else if args.runs.is_some_and(|runs| past.len() >= runs as usize) {
+            Some("Omit --runs")
+        } else {
+            args.budget.map(|_| "Omit or increase --budget")
+        };
+        let checklist = checklist::of(hunt, past, turns, more_time);
+        let (grade, sentence) = verdict(past, crash.as_ref(), &checklist, end);
         let verdict = HuntVerdict::from(grade);
         let found = past
             .iter()
             .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
         let folders = turns.with_findings().chain(found);
-        let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget().as_secs_f64())
-        {
-            _ if verdict == HuntVerdict::Invalid && !args.keep_going => "use --keep-going".to_owned(),
-            _ if verdict == HuntVerdict::Error => "run `workloads doctor`".to_owned(),
-            _ if end != End::Finished => "let the hunt finish".to_owned(),
-            _ if args.runs.is_some_and(|runs| past.len() >= runs as usize) => "increase --runs".to_owned(),
-            Some(needed) => format!("use --budget {}m", advised_minutes(needed)),
-            None => "increase --budget".to_owned(),
-        };
-        let (more, lists) = (
-            remedy(needed_s),
-            reach::lists(space, past, &items, |list| match needed(list) {
-                None if end == End::Finished && verdict != HuntVerdict::Invalid => {
-                    "see the reports of the unknown runs".to_owned()
-                }
-                _ => remedy(needed_s),
-            }),
-        );
-        let mut others = reach::situations(space, past, &more);
-        others.extend(reach::details(space, past, &more));
-        let needs_change = |row: &&Row| row.remedy.as_ref().is_some_and(|it| *it != more);
-        let shown = lists
-            .iter()
-            .chain(others.iter().filter(needs_change))
-            .map(Row::cells)
-            .chain(
-                crash
-                    .iter()
-                    .flat_map(|it| &it.by_situation)
-                    .map(reach::crash_points),
-            )
-            .collect();
-        let mut untested = Vec::from_iter(lists.iter().filter_map(Row::shortfall));
-        let reach = Vec::from_iter(lists.into_iter().chain(others));
-        untested.extend((hunt.crash.is_ok() && crash.is_none()).then(|| "the crash states".to_owned()));
-        if grade.is_pass() && !untested.is_empty() {
-            sentence += &format!(". Not tested: {}", untested.join(", "));
+        let (mut tried, mut skipped) = progress(&items);
+        if let Some(seconds) = enough {
+            tried += &format!("; to try all, use --budget {}m", advised_minutes(seconds));
         }
+        skipped.extend(space.skipped.iter().map(|(name, why)| format!("{name} ({why})")));
+        let reached = BTreeSet::from_iter(past.iter().flat_map(|it| &it.observation.assertions));
+        let declared = BTreeSet::from_iter(past.iter().flat_map(|it| &it.observation.unreached));
         Self {
             bugs: Bugs::read(folders, &space.config.known_bugs()),
             crash,
@@ -221,12 +194,11 @@ impl<'a> Summary<'a> {
                 .iter()
                 .filter_map(|entry| entry.observation.failover_ms)
                 .max(),
-            skipped: reach.iter().filter_map(Row::skipped).collect(),
-            reach,
-            shown,
+            checklist,
+            skipped,
+            tried,
+            unreached_assertions: declared.difference(&reached).map(|it| it.as_str()).collect(),
             faults,
-            behaviours: behaviours.counts(),
-            coverage,
             past,
         }
     }
@@ -297,6 +269,15 @@ impl<'a> Summary<'a> {
                     .map(FunctionCoverage::line)
                     .unwrap_or_default(),
             ),
+            (
+                "Tried",
+                if self.verdict == HuntVerdict::Invalid {
+                    String::new()
+                } else {
+                    self.tried.clone()
+                },
+            ),
+            ("Assertions never reached", self.unreached_assertions.join(", ")),
             ("Operations", count(self.operations)),
             ("Slowest failover", failover.unwrap_or_default()),
         ];
@@ -304,11 +285,9 @@ impl<'a> Summary<'a> {
         facts
     }
 
-    /// The cells of the closing table, its heading first. A hunt that has found a bug needs no advice, and has no table.
-    pub(crate) fn table(&self) -> impl Iterator<Item = [String; 3]> {
-        let heading = ["", "tried", "not tried, and the remedy"].map(str::to_owned);
-        let rows = std::iter::once(heading).chain(self.shown.iter().cloned());
-        rows.filter(|_| self.verdict != HuntVerdict::Invalid)
+    /// The checklist, unless the hunt has found a bug and so needs no advice.
+    pub(crate) fn shown_checklist(&self) -> Option<&Checklist> {
+        (self.verdict != HuntVerdict::Invalid).then_some(&self.checklist)
     }
 
     /// The closing lines for the terminal. They include the proofs of only the first `resumed` runs, because this
@@ -317,9 +296,14 @@ impl<'a> Summary<'a> {
         let mut lines: Vec<String> = (self.facts().iter())
             .map(|(topic, text)| format!("{topic}: {text}"))
             .collect();
-        lines.extend(self.table().next().map(|_| String::new()));
-        for [name, reached, missed] in self.table() {
-            lines.push(format!("{name:24} {reached:>13}  {missed}").trim_end().to_owned());
+        if let Some(checklist) = self.shown_checklist() {
+            lines.push(format!("\n{}", checklist.heading()));
+            for Row { state, what, advice } in checklist.rows() {
+                lines.push(format!("  {:9} {what}", state.to_string()));
+                if !advice.is_empty() {
+                    lines.push(format!("{:14}{}", "", nemesis::os::out::one_line(&advice)));
+                }
+            }
         }
         lines.push(format!("\n{}", self.sentence));
         for finding in &self.findings {
@@ -352,6 +336,22 @@ impl<'a> Summary<'a> {
         lines.extend(self.bugs.to_string().lines().map(str::to_owned));
         lines.join("\n")
     }
+}
+
+/// How many entries of each list have had a conclusive try, and the names of the others.
+fn progress(items: &[Choice<'_>]) -> (String, Vec<String>) {
+    let (mut counts, mut untried) = (Vec::new(), Vec::new());
+    for list in List::ALL {
+        let all = Vec::from_iter(items.iter().filter(|it| it.list == list && !it.is_workload));
+        let left = Vec::from_iter(all.iter().filter(|it| !it.is_done).map(|it| it.name.as_str()));
+        if !all.is_empty() {
+            counts.push(format!("{} of {} {list}", all.len() - left.len(), all.len()));
+        }
+        if !left.is_empty() {
+            untried.push(format!("{list} {}", left.join(", ")));
+        }
+    }
+    (counts.join(", "), untried)
 }
 
 impl HuntFinding {

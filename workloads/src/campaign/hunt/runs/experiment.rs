@@ -225,14 +225,11 @@ impl Entry {
             Contribution::KnownBug
         } else if self.is_broken() {
             Contribution::Broken
-        } else if self.observation.unrecovered || self.observation.doubts.contains(&DoubtKind::Unrecovered) {
-            Contribution::Unrecovered
-        } else if self.observation.doubts.iter().any(|it| it.is_suspicion()) {
-            Contribution::Unconfirmed
-        } else if self.leaves_rule_open() {
-            Contribution::RuleOpen
-        } else if self.observation.doubts.contains(&DoubtKind::LinksBypassed) {
-            Contribution::Bypassed
+        } else if self.observation.unrecovered
+            || self.observation.doubts.iter().any(|it| it.is_suspicion())
+            || self.leaves_rule_open()
+        {
+            Contribution::Suspicion
         } else if self.is_cut_short() {
             Contribution::CutShort
         } else if self.has_passed() {

@@ -1,7 +1,4 @@
-//! Observations from a finished run: the system's pace, and the behaviours that count as coverage.
-//!
-//! A behaviour is the template of a log line or of an error, a change of role, a reached assertion, or one of these
-//! directly after another, as in Mallory (Meng et al., CCS 2023). Only `hunt.json` reports them.
+//! Observations from a finished run: the system's pace, and what the run has shown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -10,91 +7,27 @@ use std::path::Path;
 
 use checker::history::{History, Nanos, Operation};
 use nemesis::{FaultKind, Record, Target};
-use ordeal_judge::{Coverage, Entry, Note, Role};
+use ordeal_judge::checklist::{Item, Topic};
+use ordeal_judge::{Coverage, Entry, Note};
 use ordeal_model::functions::{FunctionCoverage, Reach};
 use ordeal_model::{DoubtKind, Situations};
 use ordeal_runner::{UNTRIED_FILE, Untried};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::campaign::hunt::space::faults::killed;
 
-/// The most words in a template. Later ones are mostly values.
-const WORDS: usize = 12;
 /// The most bytes that are read of one log.
 const LOG_BYTES: u64 = 4 << 20;
-/// The most new behaviours of one kind that a run adds, in case a store logs arbitrary text.
-const MOST_NEW: usize = 200;
-
-/// A kind of behaviour.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Kind {
-    Assertion,
-    Log,
-    Role,
-    Error,
-    Order,
-}
-
-/// A set of behaviours.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Behaviours(BTreeMap<Kind, BTreeSet<String>>);
-
-impl Behaviours {
-    pub(crate) fn insert(&mut self, kind: Kind, text: String) {
-        self.0.entry(kind).or_default().insert(text);
-    }
-
-    pub(crate) fn extend(&mut self, other: &Self) {
-        for (kind, texts) in &other.0 {
-            self.0.entry(*kind).or_default().extend(texts.iter().cloned());
-        }
-    }
-
-    pub(crate) fn counts(&self) -> BTreeMap<Kind, usize> {
-        self.0.iter().map(|(kind, texts)| (*kind, texts.len())).collect()
-    }
-
-    pub(crate) fn assertions(&self) -> impl Iterator<Item = &String> {
-        self.0.get(&Kind::Assertion).into_iter().flatten()
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.0.values().map(BTreeSet::len).sum()
-    }
-
-    fn without(mut self, known: &Self) -> Self {
-        for (kind, texts) in &mut self.0 {
-            let is_new = |text: &String| !known.0.get(kind).is_some_and(|known| known.contains(text));
-            *texts = std::mem::take(texts)
-                .into_iter()
-                .filter(is_new)
-                .take(MOST_NEW)
-                .collect();
-        }
-        self.0.retain(|_, texts| !texts.is_empty());
-        self
-    }
-
-    /// Records that `second` directly followed `first`. Only a hash is kept, since there are many such pairs.
-    fn follow(&mut self, first: &str, second: &str) {
-        if first != second {
-            let hash = Sha256::digest(format!("{first}\n{second}"));
-            self.insert(
-                Kind::Order,
-                hash[..5].iter().map(|byte| format!("{byte:02x}")).collect(),
-            );
-        }
-    }
-}
 
 /// The observations from one run. Times are in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Observation {
-    /// The behaviours that no earlier run had.
-    pub(crate) new: Behaviours,
+    /// The items of the checklist that it has ticked.
+    pub(crate) ticks: BTreeSet<Item>,
+    /// The store's assertions that it reached.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) assertions: BTreeSet<String>,
     /// The assertions that the nodes declared, and did not reach.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unreached: BTreeSet<String>,
@@ -139,8 +72,14 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
+    /// Whether it has ticked `item`. A power failure is also a kill.
+    pub(crate) fn has_ticked(&self, item: &Item) -> bool {
+        let is_implied = || self.ticks.contains(&Topic::KeptAfterPowerFailure.of(&item.name));
+        self.ticks.contains(item) || item.topic == Topic::KeptAfterKill && is_implied()
+    }
+
     /// Reads the run in `folder`. Returns an empty observation if it has no readable history.
-    pub(crate) fn of(folder: &Path, known: &Behaviours) -> Self {
+    pub(crate) fn of(folder: &Path) -> Self {
         let mut observation = Self::default();
         let Ok(history) = History::open(folder.join("history.jsonl"), &Default::default()) else {
             return observation;
@@ -149,26 +88,20 @@ impl Observation {
         let untried = std::fs::read(folder.join(UNTRIED_FILE)).unwrap_or_default();
         observation.untried_holds = serde_json::from_slice(&untried).unwrap_or_default();
         observation.functions_run = FunctionCoverage::read(folder).map(|it| it.count(Reach::Ran));
-        let faults = observation.read_events(&history);
-        observation.read_errors(&history, &faults);
+        observation.read_events(&history);
         for node in &history.header().nodes {
             let commands = std::fs::read(folder.join(node).join("exchanges.json")).unwrap_or_default();
             if let Ok(commands) = serde_json::from_slice(&commands) {
                 observation.commands.insert(node.clone(), commands);
             }
             if let Ok(log) = File::open(folder.join(node).join("node.log")) {
-                observation.read_log(log);
+                observation.logs_snapshots |= mentions_snapshots(log);
             }
         }
-        observation.new = observation.new.without(known);
         observation
     }
 
-    /// Returns when each fault was applied, and its family.
-    fn read_events(&mut self, history: &History) -> Vec<(Nanos, String)> {
-        let mut faults: Vec<(Nanos, String)> = Vec::new();
-        let mut roles: BTreeMap<String, Role> = BTreeMap::new();
-        let mut last_change = String::new();
+    fn read_events(&mut self, history: &History) {
         let mut restarts = Vec::new();
         // The ids of the active faults that let a leader hand over its role, such as a graceful stop.
         let mut graceful = Vec::new();
@@ -176,7 +109,6 @@ impl Observation {
             match Entry::of(event) {
                 Entry::Record(Record::Applied(applied)) if applied.bit => {
                     *self.faults.entry(applied.fault.label()).or_default() += 1;
-                    faults.push((event.time, applied.fault.label()));
                     graceful.extend(is_graceful(&applied.fault.kind).then_some(applied.id));
                 }
                 Entry::Record(Record::Undone(undone)) => {
@@ -189,17 +121,8 @@ impl Observation {
                         restarts.extend(millis_to_success(history, event.time));
                     }
                 }
-                Entry::Note(Note::Standing(standing)) => {
-                    let before = roles.insert(standing.node, standing.role);
-                    let leaders = roles.values().filter(|role| **role == Role::Leader).count();
-                    let fault = faults.last().map_or("start", |(_, label)| label);
-                    let change = format!("{before:?} to {:?} with {leaders} leaders", standing.role);
-                    self.new.insert(Kind::Role, format!("{change} after {fault}"));
-                    self.new.follow(&last_change, &change);
-                    last_change = change;
-                }
                 Entry::Note(Note::Assertion(assertion)) => {
-                    self.new.insert(Kind::Assertion, assertion.message);
+                    self.assertions.insert(assertion.message);
                 }
                 Entry::Note(Note::Unreached { assertions }) => self.unreached.extend(assertions),
                 Entry::Note(Note::Isolation(isolation)) => match isolation.failover_ms {
@@ -229,47 +152,14 @@ impl Observation {
         }
         restarts.sort_unstable();
         self.restart_ms = restarts.get(restarts.len() / 2).copied();
-        faults
     }
+}
 
-    fn read_errors(&mut self, history: &History, faults: &[(Nanos, String)]) {
-        let mut seen = BTreeSet::new();
-        for operation in history.operations() {
-            let Some(error) = operation.error() else { continue };
-            let at = operation.completed_at().unwrap_or(operation.invoked_at());
-            let fault = faults[..faults.partition_point(|(from, _)| *from <= at)].last();
-            let fault = fault.map_or("start", |(_, label)| label);
-            if seen.insert((fault, error)) {
-                let class = template(error);
-                self.new.follow(fault, &class);
-                self.new.insert(Kind::Error, class);
-            }
-        }
-    }
-
-    fn read_log(&mut self, log: impl Read) {
-        let lines = BufReader::new(log.take(LOG_BYTES))
-            .split(b'\n')
-            .map_while(Result::ok);
-        let templates = lines.map(|line| {
-            let line = String::from_utf8_lossy(&line);
-            self.logs_snapshots |= line.contains("snapshot") || line.contains("Snapshot");
-            if line.contains(nemesis::os::node_log::RESTART_LINE) {
-                String::new()
-            } else {
-                template(&ordeal_model::redact(&line))
-            }
-        });
-        let mut pairs = BTreeSet::new();
-        let mut last = String::new();
-        for template in templates.filter(|template| !template.is_empty()) {
-            pairs.insert((std::mem::replace(&mut last, template.clone()), template));
-        }
-        for (first, second) in pairs {
-            self.new.follow(&first, &second);
-            self.new.insert(Kind::Log, second);
-        }
-    }
+fn mentions_snapshots(log: File) -> bool {
+    let mut lines = BufReader::new(log.take(LOG_BYTES))
+        .split(b'\n')
+        .map_while(Result::ok);
+    lines.any(|line| String::from_utf8_lossy(&line).to_lowercase().contains("snapshot"))
 }
 
 fn is_graceful(fault: &FaultKind) -> bool {
@@ -280,21 +170,6 @@ fn is_graceful(fault: &FaultKind) -> bool {
             | FaultKind::Downgrade { .. }
             | FaultKind::Membership { .. }
     )
-}
-
-/// The first words of a line that are likely to be constant: no numbers, times, ids, addresses or paths.
-fn template(line: &str) -> String {
-    let is_path = |token: &&str| token.matches('/').count() > 2;
-    let tokens = line
-        .split(|c: char| c.is_whitespace() || c == '"')
-        .filter(|token| !is_path(token));
-    let words = tokens.flat_map(|token| token.split(|c: char| !c.is_ascii_alphanumeric()));
-    let is_constant = |word: &&str| word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_alphabetic());
-    words
-        .filter(is_constant)
-        .take(WORDS)
-        .collect::<Vec<_>>()
-        .join(" ")
 }
 
 /// The time from `since` until an operation that began after it has succeeded.
@@ -311,12 +186,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    fn behaviours(log: &str) -> Behaviours {
-        let mut observation = Observation::default();
-        observation.read_log(log.as_bytes());
-        observation.new
-    }
 
     #[test]
     fn a_restart_that_outlasts_the_load_is_measured_by_the_final_reads() {
@@ -363,38 +232,6 @@ mod tests {
         }
         let folder = tempfile::tempdir().expect("a folder");
         std::fs::write(folder.path().join("history.jsonl"), text + "\n").expect("written");
-        Observation::of(folder.path(), &Behaviours::default())
-    }
-
-    #[test]
-    fn lines_that_differ_in_values_have_one_template() {
-        for (one, other, expected) in [
-            (
-                "2024-05-01T10:00:01.5Z INFO 8e9e05c52164694d became leader at term 2",
-                "2025-06-02T11:30:09.1Z INFO 91bc3c398fb3c146 became leader at term 17",
-                "INFO became leader at term",
-            ),
-            (
-                r#"{"msg":"saved snapshot","path":"/runs/mix/n1/data/snap","peer":"10.0.0.1:80"}"#,
-                r#"{"msg":"saved snapshot","path":"/runs/append/n2/data/snap","peer":"10.0.0.2:80"}"#,
-                "msg saved snapshot path peer",
-            ),
-        ] {
-            assert_eq!([template(one), template(other)], [expected; 2]);
-        }
-    }
-
-    #[test]
-    fn a_new_line_and_a_new_order_are_new_and_nothing_else_is() {
-        let known = behaviours("voted for n1\nsnapshot 10 installed\n");
-        let new = |log: &str| behaviours(log).without(&known);
-        assert_eq!(
-            new("voted for n3\nvoted for n2\nsnapshot 99 installed\n").count(),
-            0
-        );
-        let reordered = new("voted for n1\nsnapshot 10 installed\nvoted for n1\n");
-        assert_eq!(reordered.counts(), [(Kind::Order, 1)].into());
-        let unseen = new("voted for n1\nlog truncated at 7\n");
-        assert_eq!(unseen.0[&Kind::Log], ["log truncated at".to_owned()].into());
+        Observation::of(folder.path())
     }
 }

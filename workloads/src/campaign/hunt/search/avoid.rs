@@ -6,6 +6,7 @@ use nemesis::{Ability, FaultSpec};
 use ordeal_model::Stress;
 use ordeal_runner::triggers::holds_fsyncs;
 
+use super::goals::Goal;
 use crate::campaign::hunt::runs::experiment::Entry;
 use crate::campaign::hunt::space::faults::plain;
 
@@ -46,6 +47,24 @@ pub(crate) fn is_among(fault: &FaultSpec, labels: &BTreeSet<&str>) -> bool {
     let cuts_power = fault.kind.needs() == Ability::PowerFailure || holds_fsyncs(fault);
     labels.contains(plain(fault).label().as_str())
         || cuts_power && (labels.contains("power-failure") || labels.contains("hold-fsync"))
+}
+
+/// Whether the runs that could tick `goal` meet a bug that the user has accepted.
+pub(crate) fn is_hidden_by_known_bug(goal: &Goal<'_>, past: &[Entry]) -> bool {
+    let hides = |run: &Entry| {
+        let suspect = run.executed.as_ref().and_then(|it| it.suspect.as_ref());
+        let needs_fault =
+            |fault: &FaultSpec| suspect.is_some_and(|it| is_among(fault, &[it.label.as_str()].into()));
+        let needs_workload = goal
+            .workload
+            .is_some_and(|it| it.workload.name() == run.experiment.workload);
+        goal.is_aim_of(&run.experiment)
+            || goal.fault.iter().any(needs_fault)
+            || needs_workload && is_inherent(run)
+    };
+    past.iter()
+        .filter(|it| it.is_finding() && !it.is_new_finding())
+        .any(hides)
 }
 
 /// Whether a trigger on this event is unlikely to fire. Leader changes and snapshots in the logs show in any run, so

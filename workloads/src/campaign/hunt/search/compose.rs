@@ -11,7 +11,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::load::Style;
 use super::schedule::Tries;
-use super::{Item, Search};
+use super::{Choice, Search};
 use super::{avoid, load, vary};
 use crate::campaign::hunt::plans::chain::{Chain, Link};
 use crate::campaign::hunt::plans::timeline::{Timeline, log_uniform, whole_millis};
@@ -63,7 +63,12 @@ impl<'a> Search<'a> {
     }
 
     /// Builds the next run of `item`. Other entries of `queue` may be appended to it, to reuse its cluster.
-    pub(super) fn run(&self, item: &Item<'a>, queue: &[Item<'a>], random: &mut Random) -> Option<Experiment> {
+    pub(super) fn run(
+        &self,
+        item: &Choice<'a>,
+        queue: &[Choice<'a>],
+        random: &mut Random,
+    ) -> Option<Experiment> {
         let Some(scenario) = item.scenario else {
             let is_light =
                 |it: &Scenario| it.row().is_chained && it.row().style.is_light() && self.is_open(*it);
@@ -97,7 +102,7 @@ impl<'a> Search<'a> {
         &self,
         (scenario, workload, set): (Scenario, &'a Supported, &'a FaultSet),
         is_varied: bool,
-        queue: &[Item<'a>],
+        queue: &[Choice<'a>],
         random: &mut Random,
     ) -> Option<Experiment> {
         let row = scenario.row();
@@ -243,13 +248,13 @@ impl<'a> Search<'a> {
         &self,
         first: Link,
         setting: &Setting<'a>,
-        queue: &[Item<'a>],
+        queue: &[Choice<'a>],
         random: &mut Random,
     ) -> Chain<'a> {
         let (lead, pace) = (first.scenario, &setting.pace);
         let worthwhile = self.worthwhile(pace);
         let is_any_load = setting.is_varied || pace.overhead > first.length * 2 && setting.style.is_light();
-        let suits = |item: &&Item<'a>| match setting.is_varied {
+        let suits = |item: &&Choice<'a>| match setting.is_varied {
             true => item.is_repeat(),
             false => {
                 item.tries == Tries::None

@@ -43,7 +43,9 @@ impl<'a> Search<'a> {
             (self.repeats_findings || !findings.any(avoid::is_inherent))
                 && !self.never_works(2, |it| of_it(it) && starts(it))
         };
-        let suits = |it: &&Supported| it.is_exercise() == (scenario.row().needs == Needs::Exercise);
+        let is_for_exercise = scenario.row().needs == Needs::Exercise
+            || scenario.is_own() && self.space.workloads[0].is_exercise();
+        let suits = |it: &&Supported| it.is_exercise() == is_for_exercise;
         self.space
             .workloads
             .iter()

@@ -6,6 +6,7 @@
 pub(super) mod avoid;
 mod compose;
 mod eligible;
+pub(super) mod goals;
 mod lists;
 pub(super) mod load;
 pub(super) mod schedule;
@@ -20,14 +21,14 @@ use super::args::HuntArgs;
 use super::runs::experiment::{Entry, Experiment, Random, Scenario};
 use super::runs::pace::Pace;
 use super::space::Space;
-pub(super) use lists::Item;
+pub(super) use lists::Choice;
 use load::Style;
 use schedule::List;
 
 /// How much faster than real time an idle guest is assumed to run.
 const IDLE_SPEEDUP: u32 = 100;
 
-/// The time that is kept for the classic scenarios, as a multiple of what they are expected to take.
+/// The time that is kept for the open items of the checklist, as a multiple of what they are expected to take.
 const RESERVE: f64 = 1.5;
 
 /// The longest run that may start after the default budget has ended.
@@ -45,8 +46,8 @@ pub(super) struct Search<'a> {
     running: u32,
     /// Whether to keep trying the workloads and scenarios that would repeat an earlier finding.
     repeats_findings: bool,
-    /// Whether to choose only among the classic scenarios that are still owed.
-    only_classics: bool,
+    /// Whether to choose only among the runs that open items need.
+    only_owed: bool,
     /// Whether even a first try draws its settings from `[vary]`.
     varies_settings: bool,
 }
@@ -60,7 +61,7 @@ impl<'a> Search<'a> {
             left,
             running: 0,
             repeats_findings: false,
-            only_classics: false,
+            only_owed: false,
             varies_settings: false,
         }
     }
@@ -68,7 +69,7 @@ impl<'a> Search<'a> {
     /// The search after the default budget has ended.
     pub(super) fn in_overtime(self) -> Self {
         Self {
-            only_classics: true,
+            only_owed: true,
             left: OVERTIME,
             ..self
         }
@@ -91,25 +92,21 @@ impl<'a> Search<'a> {
     /// Builds a candidate run for each entry of the lists, in the scheduler's order.
     fn scheduled(mut self) -> impl Iterator<Item = Experiment> {
         let (mut items, mut random) = (self.items(), self.random());
-        items.retain(if self.only_classics {
-            Item::is_owed
-        } else {
-            Item::is_scheduled
-        });
-        let slots = Vec::from_iter(items.iter().map(Item::slot));
+        items.retain(|it| it.is_owed || !self.only_owed && it.is_scheduled());
+        let slots = Vec::from_iter(items.iter().map(Choice::slot));
         let order = schedule::order(&slots, |list| self.spent(list));
         let mut queue = Vec::from_iter(order.into_iter().map(|place| items[place].clone()));
         // The user's scenarios go first.
-        let is_urgent = self.are_classics_urgent(&queue);
-        queue.sort_by_key(|it| !(it.is_owed() && (is_urgent || it.scenario.is_some_and(Scenario::is_own))));
-        self.varies_settings = !queue.iter().any(Item::is_owed);
+        let is_urgent = self.are_open_items_urgent(&queue);
+        queue.sort_by_key(|it| !(it.is_owed && (is_urgent || it.scenario.is_some_and(Scenario::is_own))));
+        self.varies_settings = !queue.iter().any(|it| it.is_early && !it.is_repeat());
         (0..queue.len()).filter_map(move |place| self.run(&queue[place], &queue, &mut random))
     }
 
-    /// Whether the classic scenarios must go before the lists' shares, because a pass needs them and time runs short.
+    /// Whether the runs for open items must go before the lists' shares, because a pass needs them and time runs short.
     /// They need not if `--budget` is too short for them in any case.
-    fn are_classics_urgent(&self, queue: &[Item<'_>]) -> bool {
-        let costs = queue.iter().filter(|it| it.is_owed()).map(|it| it.cost);
+    fn are_open_items_urgent(&self, queue: &[Choice<'_>]) -> bool {
+        let costs = queue.iter().filter(|it| it.is_owed).map(|it| it.cost);
         let shared = costs.clone().sum::<Duration>() / (self.running + 1);
         let needed = shared.max(costs.max().unwrap_or_default());
         let is_hopeless = self.args.budget.is_some() && shared.div_f64(RESERVE) > self.left;

@@ -92,7 +92,7 @@ const SCENARIO: Row = Row {
     is_chained: true,
     is_continued: false,
 };
-const CLASSIC: Row = Row {
+const EARLY: Row = Row {
     is_first: |_| true,
     ..SCENARIO
 };
@@ -110,7 +110,7 @@ const STORM: Row = Row {
     style: Style::Storm,
     prefers: Space::is_for_storms,
     is_chained: false,
-    ..CLASSIC
+    ..EARLY
 };
 const HOLD: Row = Row {
     list: Some(List::Holds),
@@ -143,12 +143,12 @@ static TABLE: &[Row] = {
 
         Row { name: OWN,             plan: Any(described::own_scenario), is_first: |_| true, turns: |space, _, _| space.sizes[0].own_scenarios.len(), ..ALONE },
         Row { name: "role",          plan: Steps(scenarios::role), is_first: |_| true, turns: |space, _, _| space.sizes[0].roles.len(), ..ALONE },
-        Row { name: "quiet",         plan: Any(scenarios::calm), style: Races, offers: Some(Stress::Races), ..CLASSIC },
-        Row { name: "outage",        plan: Steps(scenarios::outage), style: Writes, sizes: UsualAndSingle, ..CLASSIC },
-        Row { name: "restart",       plan: Steps(scenarios::restart), quiet_period: Some(scenarios::QUIET_PERIOD), ..CLASSIC },
-        Row { name: "failover",      plan: Any(scenarios::failover), needs: Takeover, style: Readers, turns: failover_turns, is_continued: true, ..CLASSIC },
-        Row { name: "lagging",       plan: Steps(scenarios::lagging), needs: Replicas, style: Fill, keeps_settings: true, offers: Some(Stress::Lag), ..CLASSIC },
-        Row { name: "lull",          plan: Steps(scenarios::lull), needs: Replicas, quiet_period: Some(scenarios::QUIET_PERIOD), ..CLASSIC },
+        Row { name: "quiet",         plan: Any(scenarios::calm), style: Races, offers: Some(Stress::Races), ..EARLY },
+        Row { name: "outage",        plan: Steps(scenarios::outage), style: Writes, sizes: UsualAndSingle, ..EARLY },
+        Row { name: "restart",       plan: Steps(scenarios::restart), quiet_period: Some(scenarios::QUIET_PERIOD), ..EARLY },
+        Row { name: "failover",      plan: Any(scenarios::failover), needs: Takeover, style: Readers, turns: failover_turns, is_continued: true, ..EARLY },
+        Row { name: "lagging",       plan: Steps(scenarios::lagging), needs: Replicas, style: Fill, keeps_settings: true, offers: Some(Stress::Lag), ..EARLY },
+        Row { name: "lull",          plan: Steps(scenarios::lull), needs: Replicas, quiet_period: Some(scenarios::QUIET_PERIOD), ..EARLY },
         Row { name: "survey",        plan: Steps(scenarios::survey), is_continued: true, ..SCENARIO },
         Row { name: "built-in",      plan: Any(described::built_in_scenario), needs: Takeover, style: Storm, prefers: Space::is_for_storms, ..ALONE },
         Row { name: "membership",    plan: Steps(scenarios::membership), ..SCENARIO },
@@ -208,11 +208,6 @@ fn failover_turns(_: &Space, pace: &Pace, _: &[Entry]) -> usize {
 }
 
 impl Row {
-    /// Whether a hunt passes only after a conclusive try of it.
-    pub(crate) fn is_classic(&self, space: &Space) -> bool {
-        self.list == Some(List::Scenarios) && (self.is_first)(space)
-    }
-
     /// The faults of one turn, and the exact length of its load.
     pub(crate) fn draw(&self, mut timeline: Timeline<'_>) -> Option<(Faults, Duration)> {
         match self.plan {

@@ -77,6 +77,10 @@ pub(super) struct Space {
     pub(super) has_crash_states: bool,
     /// What is not tested, and why.
     pub(super) skipped: Vec<(String, String)>,
+    /// The user's scenarios that the usual cluster cannot run.
+    pub(super) refused_scenarios: Vec<runnable::Refused>,
+    /// The names in `--except` and in `[scope]`.
+    except: Vec<String>,
 }
 
 impl Space {
@@ -127,9 +131,10 @@ impl Space {
         let mut refused = Vec::new();
         for (set, (probe, config)) in sizes.iter_mut().zip(&usable) {
             set.standard = standard_faults(set, probe, config);
-            refused.extend((!chosen).then(|| runnable::add_scenarios(set, probe, config)));
+            refused.extend((!chosen).then(|| runnable::add_scenarios(set, probe, config, &except)));
         }
-        let mut refused = refused.into_iter().next().unwrap_or_default();
+        let refused_scenarios = refused.into_iter().next().unwrap_or_default();
+        let mut refused = Vec::new();
         let unused = sizes[0]
             .own_faults
             .iter()
@@ -157,7 +162,9 @@ impl Space {
         let notes = (config.left_out.iter())
             .filter(|left| config.nodes > 1 || !left.fault().is_some_and(is_pointless))
             .filter_map(|left| match left {
-                LeftOut::Fault { name, why } => Some((name.clone(), why.clone())),
+                LeftOut::Fault { name, why } | LeftOut::Unavailable { name, why } => {
+                    Some((name.clone(), why.clone()))
+                }
                 LeftOut::Everything => Some(("faults".to_owned(), left.reason())),
                 _ => None,
             });
@@ -192,6 +199,8 @@ impl Space {
                 .chain(refused)
                 .chain(except.iter().map(|name| (name.clone(), "excluded".to_owned())))
                 .collect(),
+            refused_scenarios,
+            except,
             has_client_program: system.client.is_some(),
             has_crash_states: false,
             pins,
@@ -235,8 +244,9 @@ impl Space {
             && config.workload.built_in().is_some_and(is_replaced)
     }
 
-    pub(super) fn has_faults(&self) -> bool {
-        !self.sizes[0].all().is_empty() || !self.sizes[0].standard.is_empty()
+    /// Whether `--except` or `[scope]` has this name.
+    pub(super) fn excludes(&self, name: &str) -> bool {
+        self.except.iter().any(|it| it == name)
     }
 
     /// Whether the store has a leader and promises a failover, and the hunt has a fault that forces one.

@@ -1,32 +1,52 @@
 //! Which of the user's and the built-in scenarios a hunt can run.
 
 use nemesis::FaultSpec;
-use ordeal_model::AnyWorkload;
 use ordeal_model::scenario::{FULL_DISK, PREFIX, built_in};
 use ordeal_runner::{Flag, RunSpec, Settings, simulates_disk};
 
 use super::faults::{FaultSet, Runnable};
 
-/// Gives `set` the scenarios that the run `config` with this `spec` allows. Returns the user's other ones, each with
-/// the reason.
-pub(crate) fn add_scenarios(set: &mut FaultSet, spec: &RunSpec, config: &Settings) -> Vec<(String, String)> {
+/// One of the user's scenarios that a hunt cannot run.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    pub(crate) name: String,
+    pub(crate) why: String,
+    /// Whether the user has ruled it out.
+    pub(crate) is_excluded: bool,
+}
+
+/// Gives `set` the scenarios that the run `config` with this `spec` allows, and that `except` does not name. Returns the
+/// user's other ones.
+pub(crate) fn add_scenarios(
+    set: &mut FaultSet,
+    spec: &RunSpec,
+    config: &Settings,
+    except: &[String],
+) -> Vec<Refused> {
     let (system, mut refused) = (&config.system, Vec::new());
     let runnable = |name: &String, is_allowed: &dyn Fn(&FaultSpec) -> bool| {
-        if config.workload == AnyWorkload::Exercise {
-            return Err("with the exercise workload, only `workloads run` takes a scenario".to_owned());
-        }
         let mut spec = spec.clone();
         spec.give(Flag::Nemesis).nemesis = vec![format!("{PREFIX}{name}")];
         spec.give(Flag::Workload).workload = config.workload;
-        let run = Settings::for_system(system.clone(), &spec).map_err(|error| format!("{error:#}"))?;
+        let refusal = |why: String, is_excluded| Refused {
+            name: name.clone(),
+            why,
+            is_excluded,
+        };
+        if except.contains(&spec.nemesis[0]) {
+            return Err(refusal("it is excluded".to_owned(), true));
+        }
+        let run = Settings::for_system(system.clone(), &spec)
+            .map_err(|error| refusal(format!("{error:#}"), false))?;
         let script = run
             .families
             .iter()
             .flatten()
             .find_map(|it| Some((it, it.script()?)));
-        let (fault, script) = script.ok_or("this cluster gets no faults")?;
+        let (fault, script) =
+            script.ok_or_else(|| refusal("this cluster gets no faults".to_owned(), true))?;
         match fault.scripted().find(|it| !is_allowed(it)) {
-            Some(fault) => Err(format!("`{fault}` is excluded")),
+            Some(fault) => Err(refusal(format!("`{fault}` is excluded"), true)),
             None => Ok(Runnable {
                 name: name.clone(),
                 steps: script.repeat.saturating_mul(script.steps.len() as u32),
@@ -37,7 +57,7 @@ pub(crate) fn add_scenarios(set: &mut FaultSet, spec: &RunSpec, config: &Setting
     for name in system.scenarios.keys() {
         match runnable(name, &|fault| set.permits(fault)) {
             Ok(scenario) => own.push(scenario),
-            Err(why) => refused.push((format!("scenario {name}"), why)),
+            Err(why) => refused.push(why),
         }
     }
     // The built-in ones await a new leader. They use only faults that the hunt has anyway.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use checker::history::Nanos;
-use ordeal_judge::Reply;
+use ordeal_judge::{Debt, Reply};
 use ordeal_model::probe::{Script, Seen, Step};
 use ordeal_model::{Invocation, Load, Outcome, Retry};
 
@@ -106,6 +106,16 @@ impl Attempt {
     ) {
         it.may_resend = self.may_resend;
         let at = &mut it.nodes[self.node];
+        let has_succeeded = end.as_ref().is_some_and(|it| !matches!(it, Step::Failed));
+        if has_succeeded
+            && at.streak < Debt::LONGEST_STREAK
+            && traffic.functions[&it.function].is_erratic_at(self.node)
+        {
+            at.streak += 1;
+            at.is_intermittent = true;
+            return;
+        }
+        at.streak = 0;
         let backoff = match it.origin {
             Origin::Baseline => BACKOFF_NS.0,
             _ => backoff_ns(at.tries),

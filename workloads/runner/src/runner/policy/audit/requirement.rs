@@ -38,6 +38,10 @@ pub(super) struct AtNode {
     /// Whether the node counts towards the width.
     pub(super) responds: bool,
     pub(super) tries: u32,
+    /// Its successes since its last failure that did not count, because its function is erratic at the node.
+    pub(super) streak: u32,
+    /// Whether it has had such a success.
+    pub(super) is_intermittent: bool,
     /// When its last completed attempt began.
     pub(super) tried: Nanos,
     /// When the next may begin.

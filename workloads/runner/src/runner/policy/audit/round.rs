@@ -93,6 +93,7 @@ fn failure(options: &Options, requirement: &Requirement) -> Option<FailingReques
             .map(|(node, _)| options.nodes[node].clone())
             .collect(),
         is_served: requirement.is_served(),
+        is_intermittent: requirement.nodes[node].is_intermittent,
         reply: setback.reply,
         error: setback.error.clone(),
     })
@@ -126,7 +127,7 @@ impl Round {
                 // A user's generator supplies the probes, so the load's latest success is as good as one.
                 for (node, reply) in usage.latest.iter().filter(|_| options.workload.is_none()) {
                     let at = &mut old.nodes[*node];
-                    at.is_served = *reply == Reply::Served;
+                    at.is_served = *reply == Reply::Served && !usage.is_erratic_at(*node);
                     at.responds = at.is_served;
                 }
                 all.push(old);
@@ -148,7 +149,7 @@ impl Round {
 
     /// Whether a node has had its last chance: a retry that began after the deadline.
     fn is_exhausted(&self, at: &AtNode) -> bool {
-        at.tries > 1 && at.tried > self.deadline
+        at.tries > 1 && at.tried > self.deadline && at.streak == 0
     }
 
     /// The requirement, with its index, that one of `nodes` should attempt now.

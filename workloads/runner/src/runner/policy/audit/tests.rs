@@ -483,3 +483,27 @@ fn audit_waits_for_the_requests_of_the_load() {
     assert!(matches!(auditor.turn(1, *now, &mut **load), Turn::Wait(_)));
     assert!(matches!(auditor.turn(0, *now, &mut **load), Turn::Probe(0, _)));
 }
+
+#[test]
+fn operation_must_mostly_work_if_it_did_before_the_fault() {
+    for (period, is_usual, is_stuck) in [(10, false, true), (10, true, false), (2, false, false)] {
+        let count = std::cell::Cell::new(0);
+        let habit: Habit<'_> = &|_, it, age| {
+            let is_affected = it.f == "set" && (is_usual || age.is_some());
+            count.update(|it| it + u32::from(is_affected));
+            let times_out = is_affected && !count.get().is_multiple_of(period);
+            times_out.then(|| Outcome::Info {
+                error: "timeout".to_owned(),
+            })
+        };
+        let failures = audit("register", habit).failures;
+        let is_found = failures
+            .iter()
+            .any(|it| it.function == "set" && it.is_intermittent);
+        assert_eq!(
+            (is_found, !failures.is_empty()),
+            (is_stuck, is_stuck),
+            "{period}, {is_usual}"
+        );
+    }
+}

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use checker::history::{Nanos, Value};
-use ordeal_judge::{Reply, error_kind};
+use ordeal_judge::{Debt, Reply, error_kind};
 use ordeal_model::probe::{Order, Shape};
 use ordeal_model::{Invocation, Outcome, is_rejection, is_reply, reply_status};
 
@@ -14,6 +14,8 @@ use crate::runner::policy::sides::Nodes;
 pub(super) const SAMPLES: usize = 3;
 /// How many requests are repeated for each function and kind of error.
 const SUSPECTS: usize = 4;
+/// A function was reliable at a node if it had this many successes for each failure.
+const RELIABLE: u32 = 2;
 
 /// A function of the load. Transactions that write count separately from those that only read, and so do reads of one
 /// key and of several. Reads sort first.
@@ -59,6 +61,31 @@ pub(super) struct Usage {
     responders: Nodes,
     /// Each node's last reply since the last fault.
     pub(super) latest: BTreeMap<usize, Reply>,
+    /// For each node that has served it since the last fault, the debt of its later failures.
+    debts: BTreeMap<usize, Debt>,
+    /// Each node's successes and failures before the first fault.
+    healthy: BTreeMap<usize, (u32, u32)>,
+}
+
+impl Usage {
+    fn count(&mut self, node: usize, reply: Reply, has_had_fault: bool) {
+        if !has_had_fault {
+            let (successes, failures) = self.healthy.entry(node).or_default();
+            *successes += u32::from(reply == Reply::Served);
+            *failures += u32::from(reply.is_failure());
+        } else if reply == Reply::Served {
+            self.debts.entry(node).or_default().add_success();
+        } else if let Some(debt) = self.debts.get_mut(&node).filter(|_| reply.is_failure()) {
+            debt.add_failures(1);
+        }
+    }
+
+    /// Whether it mostly worked at some node before the first fault, and has lately mostly failed at `node`.
+    pub(super) fn is_erratic_at(&self, node: usize) -> bool {
+        let is_reliable = |(successes, failures): &(u32, u32)| *successes >= failures * RELIABLE;
+        let was_reliable = self.healthy.is_empty() || self.healthy.values().any(is_reliable);
+        was_reliable && self.debts.get(&node).is_some_and(|it| !it.is_paid())
+    }
 }
 
 /// A request that has failed at a node, and has not succeeded there since.
@@ -104,6 +131,7 @@ impl Traffic {
         for usage in self.functions.values_mut() {
             usage.old = usage.recent.front().cloned().filter(|_| usage.has_worked);
             usage.latest.clear();
+            usage.debts.clear();
         }
     }
 
@@ -144,6 +172,7 @@ impl Traffic {
         } else if self.healed.is_none() {
             return;
         }
+        usage.count(node, reply, self.has_had_fault);
         let before = usage.latest.get(&node).copied();
         if !matches!(reply, Reply::Mismatch | Reply::Refused) {
             usage.latest.insert(node, reply);

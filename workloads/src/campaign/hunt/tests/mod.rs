@@ -2,12 +2,14 @@
 //!
 //! A hunt plans disk faults only where FUSE is available, so the tests that expect them need it.
 
+mod checklist;
+
 use std::collections::BTreeSet;
 
 use nemesis::fault::{DiskFault, During, Event, Meanwhile, StormPart};
 use nemesis::plan::FaultStep;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
-use ordeal_model::Situation;
+use ordeal_judge::checklist::{Checklist, Topic};
 use ordeal_runner::removes_leader;
 
 use super::plans::timeline;
@@ -31,17 +33,17 @@ fn hunt(flags: &str) -> Result<Hunt> {
     }
 }
 
-fn verdict(past: &[Entry], has_faults: bool, end: End) -> (HuntVerdict, String) {
-    let gaps = verdict::Gaps {
-        has_faults,
-        ..verdict::Gaps::default()
-    };
-    let (grade, sentence) = verdict::verdict(past, None, &gaps, end);
-    (grade.into(), sentence)
+/// The verdict of these runs, if nothing else is on the checklist.
+fn verdict(past: &[Entry], end: End) -> HuntVerdict {
+    let mut checklist = Checklist::default();
+    if past.iter().any(Entry::has_passed) {
+        checklist.tick(Topic::Failover.item());
+    }
+    verdict::verdict(past, None, &checklist, end).0.into()
 }
 
-/// A valid run of a system that fails over in half a second.
-fn passed(experiment: Experiment) -> Entry {
+/// A valid run of a system that fails over in half a second. It ticks the items that it aims at.
+fn passed(hunt: &Hunt, experiment: Experiment) -> Entry {
     let isolates = matches!(
         experiment.scenario,
         Scenario("measure") | Scenario("storm") | Scenario("default") | Scenario("failover")
@@ -50,6 +52,10 @@ fn passed(experiment: Experiment) -> Entry {
         startup_ms: Some(500),
         failover_ms: isolates.then_some(500),
         logs_snapshots: true,
+        ticks: (search::goals::goals(&hunt.space, &[]).into_iter())
+            .filter(|it| it.is_aim_of(&experiment))
+            .map(|it| it.item)
+            .collect(),
         ..Observation::default()
     };
     observation
@@ -78,7 +84,7 @@ fn simulate(hunt: &Hunt, runs: usize, change: impl Fn(&mut Entry)) -> Vec<Entry>
         let next = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX)
             .candidates()
             .next();
-        let mut entry = passed(next.expect("there is a run"));
+        let mut entry = passed(hunt, next.expect("there is a run"));
         change(&mut entry);
         past.push(entry);
     }
@@ -101,7 +107,7 @@ fn first_tries_with(hunt: &Hunt, change: impl Fn(&mut Entry)) -> Vec<Entry> {
         {
             return past;
         }
-        let mut entry = passed(search.candidates().next().expect("there is a run"));
+        let mut entry = passed(hunt, search.candidates().next().expect("there is a run"));
         change(&mut entry);
         past.push(entry);
         assert!(past.len() < 200, "some entry never has its turn");
@@ -132,7 +138,7 @@ fn spend(hunt: &Hunt, overhead: u64) -> Vec<Entry> {
         };
         let took = experiment.length.0 + Duration::from_secs(overhead);
         spent += took;
-        let mut entry = passed(experiment);
+        let mut entry = passed(hunt, experiment);
         (entry.trial.wall_s, entry.elapsed_s) = (took.as_secs_f64(), spent.as_secs_f64());
         past.push(entry);
     }
@@ -283,7 +289,7 @@ fn every_workload_and_scenario_has_a_turn_before_any_is_repeated() {
         let varied = first.iter().position(|it| is_scenario(it) && is_varied(it));
         let (before, after) = first.split_at(varied.expect("a varied scenario"));
         let items = Search::new(&hunt.space, &hunt.args, before, Duration::MAX).items();
-        assert!(items.iter().all(|it| !it.is_owed()));
+        assert!(items.iter().all(|it| it.name != "lagging" || it.is_done));
         assert!(after.iter().filter(|it| is_varied(it)).count() > after.len() / 2);
     }
 }
@@ -302,7 +308,7 @@ fn each_feature_is_tried_with_the_files_settings_before_the_rarer_scenarios() {
 
 #[test]
 #[ignore = "needs FUSE"]
-fn classic_trials_come_first() {
+fn basic_scenarios_come_first() {
     let past = runs("--system etcd", 16);
     let first = |list: List, count: usize| {
         let all = past.iter().flat_map(Entry::scenarios);
@@ -310,8 +316,8 @@ fn classic_trials_come_first() {
         BTreeSet::from_iter(of_list.take(count).map(|it| it.0))
     };
     // These six scenarios make seven entries, because `outage` is tried on two cluster sizes.
-    let classic = ["quiet", "outage", "restart", "lull", "failover", "lagging"];
-    assert_eq!(first(List::Scenarios, 7), classic.into());
+    let basic = ["quiet", "outage", "restart", "lull", "failover", "lagging"];
+    assert_eq!(first(List::Scenarios, 7), basic.into());
     assert_eq!(first(List::Holds, 1), ["saves"].into());
     assert!(past[..4].iter().any(is_storm));
     let restart = past
@@ -330,38 +336,6 @@ fn storms_that_stall_get_only_their_share_of_the_time() {
 }
 
 #[test]
-#[ignore = "needs FUSE"]
-fn pass_says_how_much_was_not_tested_and_the_table_agrees() {
-    let hunt = hunt("--system etcd --budget 5m").expect("valid");
-    let all = first_tries_with(&hunt, |it| {
-        it.observation.situations.insert(Situation::Failover, 1);
-    });
-    let mut summaries = (1..all.len()).map(|runs| summary(&hunt, &all[..runs]));
-    let summary = summaries
-        .find(|it| it.verdict == HuntVerdict::Valid)
-        .expect("an early pass");
-    let (_, untested) = summary.sentence.split_once("Not tested: ").expect("a list");
-    assert!(summary.sentence.starts_with("VALID") && untested.ends_with("the crash states"));
-    let rows = Vec::from_iter(summary.table().skip(1).take(4));
-    assert_eq!(
-        Vec::from_iter(rows.iter().map(|it| it[0].as_str())),
-        ["scenarios", "storms", "holds", "workloads"]
-    );
-    for [name, tried, rest] in rows.into_iter().filter(|it| !it[2].is_empty()) {
-        let counts = Vec::from_iter(
-            tried
-                .split(" of ")
-                .map(|it| it.parse::<usize>().expect("a count")),
-        );
-        assert!(
-            untested.contains(&format!("{} of {} {name}", counts[1] - counts[0], counts[1])),
-            "{untested}"
-        );
-        assert!(rest.contains("--budget"), "{rest}");
-    }
-}
-
-#[test]
 fn run_that_the_budget_cut_short_counts_neither_way() {
     let mut past = runs("", 6);
     for entry in &mut past[1..] {
@@ -369,13 +343,13 @@ fn run_that_the_budget_cut_short_counts_neither_way() {
             (Verdict::Unknown(vec!["cut".to_owned()]), true);
         entry.observation.doubts = vec![ordeal_model::DoubtKind::CutShort];
     }
-    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Valid);
-    assert_eq!(verdict(&past[1..], true, End::Finished).0, HuntVerdict::Unknown);
+    assert_eq!(verdict(&past, End::Finished), HuntVerdict::Valid);
+    assert_eq!(verdict(&past[1..], End::Finished), HuntVerdict::Unknown);
     past[1]
         .observation
         .doubts
         .push(ordeal_model::DoubtKind::Unrecovered);
-    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Unknown);
+    assert_eq!(verdict(&past, End::Finished), HuntVerdict::Unknown);
 }
 
 #[test]
@@ -498,7 +472,9 @@ fn store_turn(hunt: &Hunt, out: &Path, journal: &mut HuntJournal, summary: &serd
 
 fn cluster_turn(reasons: &[ordeal_model::Doubt]) -> serde_json::Value {
     let election = serde_json::json!({"situation": "election", "points": 9, "points_checked": 4, "states": 7, "states_together": 1});
-    serde_json::json!({"verdict": "valid", "seconds": 70, "states_checked": 7, "by_situation": [election], "reasons": reasons})
+    let state = if reasons.is_empty() { "done" } else { "open" };
+    let checklist = serde_json::json!([{"topic": "crash-states", "name": "election", "state": state}]);
+    serde_json::json!({"checklist": checklist, "verdict": "valid", "seconds": 70, "states_checked": 7, "by_situation": [election], "reasons": reasons})
 }
 
 #[test]
@@ -555,7 +531,7 @@ fn crash_turns_continue_each_other_until_the_share_is_used() {
         hunt.crash
             .as_ref()
             .expect("crash states")
-            .last_job(turns)
+            .closing_job(turns, Duration::ZERO)
             .map(exploration)
     };
     assert!(last(&journal.turns).is_some_and(|it| it.budget.is_none() && it.after.is_none()));
@@ -626,54 +602,6 @@ fn crash_turns_follow_the_flags_or_say_why_there_are_none() {
 }
 
 #[test]
-#[ignore = "needs FUSE"]
-fn hunt_without_a_budget_needs_its_crash_states_unless_they_are_excluded() {
-    let gap = |flags: &str, reasons: &[ordeal_model::Doubt], is_possible: bool| {
-        let out = tempfile::tempdir().expect("a folder");
-        let mut hunt = hunt(&format!("--system etcd {flags}")).expect(flags);
-        let mut journal = open_journal(out.path());
-        if !is_possible {
-            hunt.crash = Err(crash::Absence::Impossible("no FUSE".to_owned()));
-        } else if hunt.crash.is_ok() {
-            store_turn(&hunt, out.path(), &mut journal, &cluster_turn(reasons));
-        }
-        verdict::Gaps::of(&hunt, &[], &journal.turns, &[], None).durability
-    };
-    let late = [ordeal_model::DoubtKind::OutOfTime.because("late")];
-    assert_eq!(gap("", &[], true), None);
-    assert!(gap("", &late, true).is_some_and(|it| it.contains("were not all checked")));
-    assert!(
-        gap("", &[], false).is_some_and(|it| it.contains("no FUSE") && it.contains("--except power-failure"))
-    );
-    assert_eq!(gap("--except power-failure", &[], true), None);
-}
-
-#[test]
-#[ignore = "needs FUSE"]
-fn crash_turn_prevents_a_pass_only_if_something_failed() {
-    use ordeal_model::DoubtKind::{CutShort, OutOfTime, SituationMissed, Unconfirmed};
-    let hunt = hunt("--system etcd --budget 10m").expect("valid");
-    for (kind, may_pass) in [
-        (OutOfTime, true),
-        (SituationMissed, true),
-        (Unconfirmed, false),
-        (CutShort, false),
-    ] {
-        let out = tempfile::tempdir().expect("a folder");
-        let mut journal = open_journal(out.path());
-        store_turn(
-            &hunt,
-            out.path(),
-            &mut journal,
-            &cluster_turn(&[kind.because("why")]),
-        );
-        let stage = journal.turns.stage().expect("results");
-        let prevents_pass = ordeal_judge::search::prevents_pass(&stage.assessment);
-        assert_eq!(prevents_pass, !may_pass, "{kind:?}");
-    }
-}
-
-#[test]
 fn elections_are_slow_and_the_writes_between_them_are_not() {
     let past = all_once("--workload mix");
     let steps = turns(&past, Scenario("elections")).remove(0);
@@ -707,7 +635,7 @@ fn nothing_exceeds_what_the_system_promises() {
     let durable = runs("--system valkey --consistency durable", 30);
     assert_eq!(
         values(&durable, |it| it.workload.clone()),
-        ["set".to_owned()].into()
+        ["set", "write-once"].map(str::to_owned).into()
     );
     let alone = runs("--system tests/data/fragile.toml", 30);
     assert_eq!(values(&alone, |it| it.nodes), [1].into());
@@ -739,7 +667,7 @@ fn the_scope_of_a_system_file_limits_the_search() {
     let scope = "[scope]\nnodes = [5]\nexcept = [\"pause\"]\n[variant.small]\nscope.nodes = [2]\n";
     fs::write(
         &path,
-        format!("{}{scope}", include_str!("../../../../systems/kvnode.toml")),
+        format!("{}{scope}", include_str!("../../../../../systems/kvnode.toml")),
     )
     .expect("written");
     let past = runs(&format!("--system {}", path.display()), 60);
@@ -861,7 +789,7 @@ fn the_seed_decides_the_runs() {
 }
 
 #[test]
-fn a_hunt_that_tested_little_is_no_pass() {
+fn verdict_follows_from_the_runs_and_the_way_in_which_the_hunt_ended() {
     // Only the first run has no faults.
     let mut all = runs("--nemesis kill-all", 60).split_off(1);
     let quiet = all.remove(0);
@@ -878,14 +806,12 @@ fn a_hunt_that_tested_little_is_no_pass() {
                 _ => Verdict::Broken("no TUN".to_owned()),
             };
         }
-        verdict(&past, true, end).0
+        verdict(&past, end)
     };
     for (verdicts, end, expected) in [
         ("vvubv", End::Finished, HuntVerdict::Valid),
         ("vv", End::Interrupted, HuntVerdict::Unknown),
-        ("v", End::Finished, HuntVerdict::Unknown),
         ("uuu", End::Finished, HuntVerdict::Unknown),
-        ("vvuuuuu", End::Finished, HuntVerdict::Unknown),
         ("", End::Finished, HuntVerdict::Unknown),
         ("bb", End::Finished, HuntVerdict::Error),
         ("vvbb", End::Broken, HuntVerdict::Error),
@@ -893,24 +819,6 @@ fn a_hunt_that_tested_little_is_no_pass() {
     ] {
         assert_eq!(outcome(verdicts, end), expected, "{verdicts}");
     }
-}
-
-#[test]
-#[ignore = "needs FUSE"]
-fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
-    let hunt = hunt("").expect("the default");
-    let mut past = simulate(&hunt, 4, |_| {});
-    past[2].observation.faults.insert("power-failure".to_owned(), 3);
-    let report = |past: &[Entry]| {
-        [verdict(past, true, End::Finished).1, untested(&hunt, past)]
-            .map(|text| text.contains("power-failure"))
-    };
-    assert_eq!(report(&past), [false, false]);
-    past[2].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);
-    assert_eq!(report(&past), [true, true]);
-    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Valid);
-    past[2].observation.faults.insert("torn-write".to_owned(), 1);
-    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Unknown);
 }
 
 #[test]
@@ -1146,19 +1054,6 @@ fn disk_faults_go_to_the_role_with_files() {
 }
 
 #[test]
-fn triggers_that_no_fault_can_use_are_not_missed() {
-    let hunt = hunt("--nemesis none").expect("valid");
-    assert!(!untested(&hunt, &simulate(&hunt, 2, |_| {})).contains("triggers"));
-}
-
-#[test]
-fn a_time_limit_that_prevents_long_faults_is_named() {
-    let hunt = hunt("--time-limit 5s").expect("valid");
-    let past = simulate(&hunt, 2, |entry| reach_all_but(None, entry));
-    assert!(untested(&hunt, &past).contains("timeout (remove --time-limit"));
-}
-
-#[test]
 #[ignore = "needs FUSE"]
 fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -1263,7 +1158,10 @@ fn sizes_rates_and_kinds_of_fault_vary() {
         let draw = |seed| {
             hunt.args.seed = seed;
             let search = Search::new(&hunt.space, &hunt.args, &first, Duration::MAX);
-            search.candidates().find(|it| it.includes(scenario)).map(passed)
+            search
+                .candidates()
+                .find(|it| it.includes(scenario))
+                .map(|it| passed(&hunt, it))
         };
         turns(&Vec::from_iter((0..60).filter_map(draw)), scenario)
     };
@@ -1431,10 +1329,10 @@ fn the_budget_is_kept_and_a_short_one_is_reported_after_the_first_run() {
         assert!(untested(&hunt, &past).starts_with("scenarios "));
     }
     let short = hunt("--system etcd --budget 1m").expect("valid");
-    let advice = untested(&short, &spend(&short, 2));
+    let advice = summary(&short, &spend(&short, 2)).text(0);
     let flags = advice
-        .split_once("(use ")
-        .and_then(|it| it.1.split(')').next())
+        .split_once("to try all, use ")
+        .and_then(|it| it.1.lines().next())
         .expect("a flag");
     let enough = hunt(&format!("--system etcd {flags}")).expect("valid");
     assert!(
@@ -1463,7 +1361,6 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
     let waiting = |event| past.chunks(1).filter(|run| events(run).contains(event)).count();
     assert_eq!([waiting("log"), waiting("rejoin")], [0, 1]);
     assert!(waiting("leader-change") > 2);
-    assert!(untested(&hunt, &past).contains("triggers on log, rejoin"));
 }
 
 #[test]
@@ -1471,7 +1368,7 @@ fn runs_with_known_bugs_neither_fail_a_hunt_nor_pass_it() {
     let mut past = simulate(&hunt("").expect("valid"), 5, |it| {
         it.trial.anomaly = Some("known crash".to_owned());
     });
-    let verdict = |past: &[Entry]| verdict(past, false, End::Finished).0;
+    let verdict = |past: &[Entry]| verdict(past, End::Finished);
     assert_eq!(verdict(&past), HuntVerdict::Unknown);
     past[0].trial.anomaly = None;
     assert_eq!(verdict(&past), HuntVerdict::Valid);
@@ -1511,7 +1408,6 @@ fn keep_going_works_around_the_fault_of_a_finding() {
     let findings = past.iter().filter(|entry| entry.is_finding());
     assert_eq!(findings.count(), 2);
     assert!(!turns(&past[20..], Scenario("outage")).is_empty());
-    assert!(untested(&hunt, &past).contains("other bugs under power-failure"));
 }
 
 #[test]
@@ -1532,7 +1428,7 @@ fn a_run_counts_without_the_faults_that_had_no_effect_but_not_with_other_doubts(
 fn a_workload_of_the_system_file_is_hunted_in() {
     let folder = tempfile::tempdir().expect("a folder");
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/python/booking.py");
-    let text = include_str!("../../../templates/model/system.toml").replace("{here}/booking.py", program);
+    let text = include_str!("../../../../templates/model/system.toml").replace("{here}/booking.py", program);
     let path = folder.path().join("system.toml");
     fs::write(&path, text).expect("written");
     for flags in ["", "--workload seats"] {
@@ -1555,38 +1451,7 @@ fn known_bug_without_a_trigger_neither_ends_the_search_nor_prevents_a_pass() {
         it.executed.as_mut().expect("it ran").passed_despite_bugs = true;
     });
     assert_eq!(past.len(), 3);
-    assert_eq!(verdict(&past, false, End::Finished).0, HuntVerdict::Valid);
-}
-
-/// Records that a run reached every situation but `missed`.
-fn reach_all_but(missed: Option<Situation>, entry: &mut Entry) {
-    let names = [
-        "overlap",
-        "recovery",
-        "failover",
-        "snapshot-transfer",
-        "unsynced-data-lost",
-    ];
-    let all = names
-        .map(|name| name.parse::<Situation>().expect(name))
-        .into_iter();
-    entry.observation.situations = all
-        .filter(|it| Some(it) != missed.as_ref())
-        .map(|it| (it, 1))
-        .collect();
-}
-
-#[test]
-fn missing_snapshot_gets_advice_once() {
-    let hunt = hunt("--workload mix").expect("valid");
-    let advice = |missed: Option<Situation>| {
-        let past = simulate(&hunt, 10, |entry| reach_all_but(missed.clone(), entry));
-        summary(&hunt, &past)
-            .text(0)
-            .matches("take snapshots early")
-            .count()
-    };
-    assert_eq!([advice(None), advice(Some(Situation::SnapshotTransfer))], [0, 1]);
+    assert_eq!(verdict(&past, End::Finished), HuntVerdict::Valid);
 }
 
 #[test]
@@ -1595,7 +1460,6 @@ fn service_gets_early_long_pauses_and_no_scenario_that_needs_replicas() {
     for (timeout, lasting) in [(None, 30), (Some(nemesis::Span::from_secs(40)), 52)] {
         hunt.space.config.system.defaults.longest_timeout = timeout;
         let past = simulate(&hunt, 30, |entry| {
-            reach_all_but(Some(Situation::Failover), entry);
             (entry.observation.failover_ms, entry.observation.stalled_ms) = (None, Some(2000));
         });
         let step = &turns(&past[..12], Scenario("timeouts"))[0][0];
@@ -1653,17 +1517,9 @@ fn undecided_rule_under_the_usual_load_prevents_a_pass() {
     past[0] = default_run(all_once("--except storm"));
     past[0].trial.verdict = Verdict::Unknown(vec![past[0].trial.sentence.clone()]);
     past[0].executed.as_mut().expect("it ran").is_history_valid = false;
-    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Valid);
+    assert_eq!(verdict(&past, End::Finished), HuntVerdict::Valid);
     past[0].experiment.workload = "jobs".to_owned();
-    assert_eq!(verdict(&past, true, End::Finished).0, HuntVerdict::Unknown);
-}
-
-#[test]
-fn table_lists_the_settings_that_no_run_drew() {
-    let hunt = hunt("--workload mix").expect("valid");
-    let past = simulate(&hunt, 60, |_| ());
-    assert!(untested(&hunt, &past[..1]).contains("log_keep=20"));
-    assert!(!untested(&hunt, &past).contains("log_keep=20"));
+    assert_eq!(verdict(&past, End::Finished), HuntVerdict::Unknown);
 }
 
 #[test]
@@ -1685,17 +1541,17 @@ fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
             true,
             Contribution::Inconclusive,
         ),
-        (&[Unrecovered, FaultHadNoEffect], true, Contribution::Unrecovered),
+        (&[Unrecovered, FaultHadNoEffect], true, Contribution::Suspicion),
         (&[UnrecoveredWithExcuse], true, Contribution::Inconclusive),
-        (&[DoubtKind::FailedBesideOthers], true, Contribution::Unconfirmed),
-        (&[DoubtKind::KilledFromOutside], true, Contribution::Unconfirmed),
-        (&[DoubtKind::SuspectExit], true, Contribution::Unconfirmed),
+        (&[DoubtKind::FailedBesideOthers], true, Contribution::Suspicion),
+        (&[DoubtKind::KilledFromOutside], true, Contribution::Suspicion),
+        (&[DoubtKind::SuspectExit], true, Contribution::Suspicion),
         (&[DoubtKind::ExitAfterDiskFault], true, Contribution::Inconclusive),
-        (&[CheckUndecided], true, Contribution::RuleOpen),
+        (&[CheckUndecided], true, Contribution::Suspicion),
         (
             &[DoubtKind::LinksBypassed, FaultHadNoEffect],
             true,
-            Contribution::Bypassed,
+            Contribution::Suspicion,
         ),
     ] {
         entry.observation.doubts = doubts.to_vec();
@@ -1776,30 +1632,6 @@ fn storms_leave_out_what_is_excluded() {
     for flags in ["--except partition", "--except storm", "--nemesis partition,kill"] {
         assert_eq!(parts(flags), [], "{flags}");
     }
-}
-
-#[test]
-fn hunt_passes_only_after_its_classic_scenarios_and_a_failover() {
-    let hunt = hunt(&format!("{RAFT} --budget 5m")).expect("valid");
-    let sentence = |runs, failovers| {
-        let past = simulate(&hunt, runs, |it| {
-            it.observation
-                .situations
-                .extend((failovers > 0).then_some((Situation::Failover, failovers)));
-        });
-        summary(&hunt, &past).sentence
-    };
-    assert!(
-        sentence(2, 1).contains("classic scenarios had no conclusive run"),
-        "{}",
-        sentence(2, 1)
-    );
-    assert!(
-        sentence(40, 0).contains("no node ever took over"),
-        "{}",
-        sentence(40, 0)
-    );
-    assert!(sentence(40, 1).starts_with("VALID"), "{}", sentence(40, 1));
 }
 
 #[test]
