@@ -7,13 +7,15 @@ one node, and each request takes 10 ms, one at a time. With them, the leader kee
 it.
 
 A switch can also be a mutation, TRIGGER/PLACE/FUNCTION/EFFECT, which acts on the requests of clients. Each time that
-one does, the node adds a line to STRIKES. `ci/mutants` thus tells a wrong pass from a run that never met the bug.
+one does, the node adds a line to STRIKES. `ci/mutants` thus tells a wrong pass from a run that never met the bug. With
+`compacts`, so does a node that aborts, applies a request twice, or returns a key without its last write.
 
 `/counted/KEY/VALUE` is a write that returns the number of writes since the start, and `/state` returns the data folder.
 `/peek/KEY` is the read step of a cas. It is a function of its own, so that a mutation can leave `get` intact.
 """
 
 import fcntl
+import hashlib
 import json
 import os
 import random
@@ -52,6 +54,21 @@ SWITCHES = {
     "nil-raft": "panics with the same message in another function",
     "failover": "keeps the data on a disk that all nodes share, and replaces a leader that cannot be reached",
     "strict": "refuses writes at followers",
+    "compacts": "keeps its keys in a folder, and moves them into a snapshot now and then",
+    "unsynced-set": "does not sync a set",
+    "unsynced-cas": "does not sync a cas",
+    "unsynced-delete": "does not sync a delete",
+    "unsynced-append": "does not sync an append",
+    "unsynced-folder": "does not sync the folder after a rename",
+    "dies-compacting": "aborts in its second compaction since a start",
+    "short-snapshot": "leaves the last write out of a snapshot",
+    "forgets-retries": "applies a repeated append again after a restart",
+    "panics-at-stop": "panics when it is asked to stop",
+    "panics-at-recovery": "panics when it restarts with a snapshot",
+    "slow-start": "needs two seconds to start",
+    "quota": "holds at most 200 keys",
+    "short-values": "refuses values of more than 500 bytes",
+    "needs-peers": "serves only once it has reached all other nodes",
 }
 TRIGGERS = {
     "start": "always",
@@ -77,10 +94,20 @@ MEMBERS = {f"n{number}": address for number, address in enumerate(ADDRESSES.spli
 # With failover, the nodes share their data in the run's folder, which no fault affects.
 DATA = OWN.parent.parent / "shared" if "failover" in RATES else OWN
 DATA.mkdir(exist_ok=True)
+KEYS = DATA / "keys" if "compacts" in RATES else DATA
+KEYS.mkdir(exist_ok=True)
+SNAPSHOT = DATA / "snapshot"
+SNAPSHOT_WRITES = 60
+DELETED = "deleted"
+# What each key may hold, on a disk that no fault affects.
+TRUTH = Path(f"{STRIKES}-{hashlib.sha256(str(OWN.resolve()).encode()).hexdigest()[:8]}")
+HOST = os.environ.get("HOST_ADDRESS", "0.0.0.0")
 RESTARTED = (OWN / "started").exists()
 STARTED = time.monotonic()
 (OWN / "started").touch()
 PEER_PORT = 9000
+# A dump or a compaction takes longer than a request for one key.
+PEER_TIMEOUT = 3 if "compacts" in RATES else 0.5
 # The share of requests that an effect corrupts, for the effects that return wrong responses.
 RARE = 0.05
 lock = threading.Lock()
@@ -88,6 +115,9 @@ writes = 0
 previous: dict[str, str | None] = {}
 first_reads: dict[str, Reply] = {}
 windows: dict[int, int] = {}
+snapshot: dict[str, str] = json.loads(SNAPSHOT.read_text()) if SNAPSHOT.exists() else {}
+requests_seen: set[str] = set()
+has_met_peers = "needs-peers" not in RATES
 # When each trigger last occurred.
 events = {"start": STARTED}
 
@@ -107,13 +137,63 @@ def lazy_log(key: str) -> Path | None:
     return DATA / f"{half}.log" if f"lazy-{half}" in RATES else None
 
 
+def strike(bug: str) -> None:
+    with open(STRIKES, "a") as strikes:
+        print(bug, file=strikes)
+
+
+def panic(bug: str) -> None:
+    strike(bug)
+    print("panic: index out of range\n\ngoroutine 7 [running]:\nmain.store(...)\n\tmain.go:40 +0x1d", flush=True)
+    os._exit(2)
+
+
+def entry(key: str) -> str | None:
+    """A key's value, and below it the ids of the requests that appended to it."""
+    found = (KEYS / key).read_text() if (KEYS / key).exists() else snapshot.get(key)
+    return None if found == DELETED else found
+
+
 def read(key: str) -> str | None:
     if log := lazy_log(key):
         return dict(re.findall(r"(\S+) (.*)\n", log.read_text())).get(key) if log.exists() else None
-    return (DATA / key).read_text() if (DATA / key).exists() else None
+    return found and found.split("\n")[0] if (found := entry(key)) is not None else None
 
 
-def write(key: str, value: str) -> None:
+def names() -> set[str]:
+    return {*snapshot, *(file.name for file in KEYS.iterdir())}
+
+
+def compact(last: str) -> None:
+    if writes == 2 * SNAPSHOT_WRITES and applies("dies-compacting"):
+        panic("dies-compacting")
+    files = list(KEYS.iterdir())
+    snapshot.update({it.name: it.read_text() for it in files if it.name != last or not applies("short-snapshot")})
+    (DATA / "new").write_text(json.dumps(snapshot))
+    sync(DATA / "new")
+    (DATA / "new").rename(SNAPSHOT)
+    sync(DATA)
+    for file in files:
+        file.unlink()
+    sync(KEYS)
+
+
+def expect(key: str, *values: str | None) -> None:
+    if "compacts" in RATES:
+        TRUTH.mkdir(exist_ok=True)
+        # The crash states of one recording share this folder.
+        new = TRUTH / f"new-{random.getrandbits(64)}"
+        new.write_text(json.dumps(values))
+        new.rename(TRUTH / key)
+
+
+def notice_loss(key: str) -> None:
+    if (TRUTH / key).exists() and entry(key) not in json.loads((TRUTH / key).read_text()):
+        strike("loss")
+        expect(key, entry(key))
+
+
+def write(key: str, value: str, function: str = "set") -> None:
     if applies("stale"):
         previous[key] = read(key)
     if log := lazy_log(key):
@@ -123,14 +203,15 @@ def write(key: str, value: str) -> None:
             sync(log)
             sync(DATA)
         return
+    is_durable = applies("durable") and not applies(f"unsynced-{function}")
     (DATA / "new").write_text(value)
-    if applies("durable"):
+    if is_durable:
         sync(DATA / "new")
     print("renaming", flush=True)
-    (DATA / "new").rename(DATA / key)
+    (DATA / "new").rename(KEYS / key)
     print("renamed", flush=True)
-    if applies("durable"):
-        sync(DATA)
+    if is_durable and not applies("unsynced-folder"):
+        sync(KEYS)
     if applies("eager"):
         threading.Thread(target=sync, args=[DATA / key]).start()
 
@@ -146,23 +227,47 @@ def exclusive() -> Iterator[None]:
             yield
 
 
+def appended(key: str, piece: str, request: str) -> str:
+    text, *requests = (entry(key) or "").split("\n")
+    is_repeat = request in requests
+    if is_repeat and request not in requests_seen and applies("forgets-retries"):
+        strike("forgets-retries")
+        is_repeat = False
+    requests_seen.add(request)
+    return "\n".join([text, *requests] if is_repeat else [text + piece, *requests, request])
+
+
 def apply(function: str, key: str, *values: str) -> Reply:
     global writes
     with exclusive():
         time.sleep(3600 if RESTARTED and applies("hung") and writes else 0 if MEMBERS else 0.01)
         if function == "dump":
-            return 200, json.dumps({file.name: read(file.name) for file in DATA.glob(f"{key}*")})
+            keys = [name for name in names() if name.startswith(key)]
+            for name in keys:
+                notice_loss(name)
+            return 200, json.dumps({name: read(name) for name in keys})
         if function in ("get", "peek"):
+            notice_loss(key)
             found = "987654" if applies("garble") else previous.pop(key, read(key))
             return (404, "no such key") if found is None else (200, found)
         if function == "cas" and read(key) != (None if values[0] == "absent" else values[0]):
             return 409, "another value"
+        if "quota" in RATES and key not in names() and len(names()) >= 200:
+            return 503, "the quota is used up"
+        if "short-values" in RATES and len("".join(values)) > 500:
+            return 503, "the value is too long"
+        value = DELETED if function == "delete" else appended(key, *values) if function == "append" else values[-1]
         if not applies("drop"):
-            write(key, values[-1])
+            expected = None if function == "delete" else value
+            expect(key, entry(key), expected)
+            write(key, value, function)
+            expect(key, expected)
             writes += 1
+            if "compacts" in RATES and writes % SNAPSHOT_WRITES == 0:
+                compact(key)
         if function == "counted":
             return 200, str(writes)
-        return (503, "refused") if applies("refuse") else (200, values[-1])
+        return (503, "refused") if applies("refuse") else (200, "".join(values[-1:]))
 
 
 # Replication.
@@ -173,8 +278,9 @@ def leader() -> str:
 
 
 def call(node: str, request: list[str]) -> Reply | None:
+    host, _, port = MEMBERS[node].partition(":")
     try:
-        with socket.create_connection((MEMBERS[node], PEER_PORT), timeout=0.5) as peer:
+        with socket.create_connection((host, int(port or PEER_PORT)), timeout=PEER_TIMEOUT) as peer:
             peer.sendall(json.dumps(request).encode() + b"\n")
             status, body = json.loads(peer.makefile().readline())
             return status, body
@@ -248,6 +354,12 @@ def refuse(request, since):
 
 @effect()
 def hang(request, since):
+    return 0, "hang"
+
+
+@effect(0.9)
+def seldom(request, since):
+    """Lets one request in ten through, and does not respond to the others."""
     return 0, "hang"
 
 
@@ -389,6 +501,12 @@ def flaky(request, since):
     return 503, "try again"
 
 
+@effect(0.1)
+def wordy(request, since):
+    """Refuses some requests, each time in other words."""
+    return 503, " ".join("".join(random.choices("abcdefgh", k=5)) for _ in range(3))
+
+
 def shard_owner(key: str) -> str:
     return f"n{sum(key.encode()) % len(MEMBERS) + 1}"
 
@@ -465,8 +583,7 @@ def mutated(request: list[str]) -> Reply:
     for trigger, place, function, name in MUTATIONS:
         is_active = trigger in events and place in places and function in ("any", request[0])
         if is_active and (reply := EFFECTS[name](request, events[trigger])):
-            with open(STRIKES, "a") as strikes:
-                print(f"{trigger}/{place}/{function}/{name}", file=strikes)
+            strike(f"{trigger}/{place}/{function}/{name}")
             return reply
     reply = execute(request)
     if request[0] == "get" and reply[0] == 200:
@@ -481,6 +598,8 @@ def watch_for_triggers() -> None:
         sync(OWN)
 
     def stop(*_: object) -> None:
+        if applies("panics-at-stop"):
+            panic("panics-at-stop")
         mark("stopped", "1")
         os._exit(0)
 
@@ -503,6 +622,10 @@ def watch_for_triggers() -> None:
 
 
 def answer(path: str) -> Reply:
+    global has_met_peers
+    has_met_peers = has_met_peers or all(call(node, []) for node in MEMBERS)
+    if not has_met_peers:
+        return 503, "waiting for the other nodes"
     if path == "/ready":
         return 200, "ready"
     if path == "/leader":
@@ -517,7 +640,7 @@ def answer(path: str) -> Reply:
     if RESTARTED and (applies("wedged") or applies("late") and time.monotonic() < STARTED + 2):
         return 503, "recovering"
     _, *request = map(unquote, path.split("/"))
-    if request[0] not in ("counted", "cas", "dump", "peek"):
+    if request[0] not in ("counted", "cas", "dump", "peek", "delete", "append"):
         request.insert(0, "set" if request[1:] else "get")
     if request[2:] and RESTARTED and applies("read-only"):
         return 503, "read-only"
@@ -549,14 +672,19 @@ for function in ("metrics", "raft"):
 if RESTARTED and applies("forget"):
     for stored in set(DATA.iterdir()) - {DATA / "started"}:
         stored.unlink()
+if snapshot and applies("panics-at-recovery"):
+    panic("panics-at-recovery")
+if applies("slow-start"):
+    time.sleep(2)
 if applies("durable"):
     # A kill may have come between a rename and its sync.
+    sync(KEYS)
     sync(DATA)
 if MEMBERS:
     watch_for_triggers()
-    threading.Thread(target=PeerServer(("0.0.0.0", PEER_PORT), Peer).serve_forever, daemon=True).start()
+    threading.Thread(target=PeerServer((HOST, PEER_PORT), Peer).serve_forever, daemon=True).start()
     ThreadingHTTPServer.request_queue_size = 64
 if "failover" in RATES:
     threading.Thread(target=follow, daemon=True).start()
 print("started", flush=True)
-ThreadingHTTPServer(("0.0.0.0", 8000), Handler).serve_forever()
+ThreadingHTTPServer((HOST, 8000), Handler).serve_forever()
