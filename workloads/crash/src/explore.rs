@@ -249,8 +249,14 @@ impl<'a> Explorer<'a> {
                 checklist.tick(self.plan.profile.kept().of(write));
             }
         }
+        let mut doubts = explored.doubts.clone();
+        for (write, doubt) in super::refusals::doubts(&timeline.recording.load) {
+            checklist.reopen(self.plan.profile.kept().of(write), doubt.message.clone());
+            doubts.push(doubt);
+        }
         Explored {
             checklist,
+            doubts,
             kinds: points.representatives.len() + points.tears.len(),
             kinds_unchecked,
             recoveries_left: explored.recoveries_left + self.survived.into_inner().values().flatten().count(),

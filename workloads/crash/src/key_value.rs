@@ -150,11 +150,23 @@ impl Workload for KeyValue {
         Ok(keys.map(|key| ("get", (*key).to_owned(), Value::Nil)).collect())
     }
 
-    fn further_writes(&self) -> Vec<Invocation> {
-        vec![
+    fn further_writes(&self, past: Past<'_>) -> Vec<Invocation> {
+        let has_worked = |write: &Invocation| {
+            let mut acknowledged = past.writes.iter().take(past.acknowledged);
+            acknowledged.any(|it| it.f == write.f)
+        };
+        let swap = Value::List([9001, 9003].map(Value::Int).into());
+        let others = [
+            Invocation::new("cas", "later", swap),
+            Invocation::new("delete", "k0", Value::Nil),
+        ];
+        let sets = [
             Invocation::new("set", "later", Value::Int(9001)),
             Invocation::new("set", "k0", Value::Int(9002)),
-        ]
+        ];
+        sets.into_iter()
+            .chain(others.into_iter().filter(has_worked))
+            .collect()
     }
 
     fn rule(&self) -> Rule<'_> {
@@ -283,7 +295,7 @@ mod tests {
         // The first four are acknowledged or open, and the others follow the recovery.
         let writes = [
             &[set("k1", 1), set("k1", 2), set("k0", 3), append],
-            &load.further_writes()[..],
+            &load.further_writes(Past::default())[..],
         ]
         .concat();
         let (past, further) = (

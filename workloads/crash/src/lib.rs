@@ -28,6 +28,7 @@ mod points;
 mod postponed;
 mod record;
 mod recording;
+mod refusals;
 mod results;
 mod rounds;
 mod saved;

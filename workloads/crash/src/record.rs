@@ -15,7 +15,8 @@ use tokio::sync::Notify;
 
 use super::barrier::Barrier;
 use super::injection::Injection;
-use super::recording::{LIMIT, Load, Recording};
+use super::recording::{LIMIT, Load, Recording, Refusal};
+use super::refusals::is_alike;
 use super::store::{CLIENTS, REFUSED, Store};
 use super::subject::{Rerun, failed_check, with_quote};
 use super::timeline::Timeline;
@@ -33,6 +34,9 @@ const REORGANISATIONS: usize = 3;
 const GROWTH_WRITES: (usize, usize) = (400, 12_000);
 /// Refused writes are noted until there are this many notes.
 const REFUSALS: usize = 5;
+/// How often a refused write of the script is repeated, and the first pause. Each further one is twice as long.
+const RETRIES: u32 = 10;
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
 /// When a load ends.
 #[derive(Debug, Clone, Copy)]
@@ -40,6 +44,13 @@ pub(super) enum Size {
     Writes(usize),
     /// When the store has reorganised its files, or after growing for this long.
     GrowFor(Duration),
+}
+
+fn error_of(refusal: &Outcome) -> &str {
+    match refusal {
+        Outcome::Fail { error } => error,
+        _ => "mismatch",
+    }
 }
 
 /// Sees each call before it takes effect.
@@ -354,7 +365,8 @@ impl Recorder<'_, '_> {
             self.monitor.barrier.find_carriers();
             match step {
                 Step::Write(_) if self.remaining == 0 => {}
-                Step::Write(write) => self.write(write)?,
+                Step::Write(write) if self.store.workload.own_reads().is_some() => self.write(write)?,
+                Step::Write(write) => self.write_insistently(write)?,
                 Step::Maintain => self.load.failure = self.maintain(),
                 Step::Action(name) => self.act(&name),
                 Step::Reopen | Step::Kill => {
@@ -496,16 +508,45 @@ impl Recorder<'_, '_> {
         })
     }
 
+    /// Repeats a write while the store refuses it, because the script has few of each kind.
+    fn write_insistently(&mut self, write: Invocation) -> Result<()> {
+        let is_hopeless = self.load.refusals.iter().any(|it| is_alike(&it.write, &write));
+        let mut pauses = (0..RETRIES)
+            .filter(|_| !is_hopeless)
+            .map(|it| FIRST_PAUSE * (1 << it));
+        loop {
+            let (outcome, time) = self.send(&write)?;
+            match (&outcome, pauses.next()) {
+                (Outcome::Fail { .. }, Some(pause)) => {
+                    std::thread::sleep(pause);
+                    continue;
+                }
+                (Outcome::Fail { .. } | Outcome::Mismatch { .. }, _) => self.load.refusals.push(Refusal {
+                    write: write.clone(),
+                    error: error_of(&outcome).to_owned(),
+                    after: self.load.acknowledged.len(),
+                }),
+                _ => {}
+            }
+            return self.complete(write, outcome, time);
+        }
+    }
+
     fn write(&mut self, write: Invocation) -> Result<()> {
+        let (outcome, time) = self.send(&write)?;
+        self.complete(write, outcome, time)
+    }
+
+    fn send(&mut self, write: &Invocation) -> Result<(Outcome, std::ops::Range<Instant>)> {
         let sent = Instant::now();
         let (mut outcome, at) = self
             .monitor
             .barrier
-            .during(|| (self.store.write(&write), Instant::now()));
+            .during(|| (self.store.write(write), Instant::now()));
         if let (Some(_), Outcome::Ok { value, .. }) = (&self.store.exerciser, &mut outcome) {
             *value = Some(self.dump()?);
         }
-        self.complete(write, outcome, sent..at)
+        Ok((outcome, sent..at))
     }
 
     fn dump(&mut self) -> Result<Value> {
@@ -539,12 +580,7 @@ impl Recorder<'_, '_> {
                 load.failure = Some(format!("the outcome of a `{f}` is unknown: {error}{advice}"));
             }
             refusal => {
-                let error = if let Outcome::Fail { error } = &refusal {
-                    error
-                } else {
-                    "mismatch"
-                };
-                let note = format!("the store refused a `{f}` of the load: {error}");
+                let note = format!("the store refused a `{f}` of the load: {}", error_of(&refusal));
                 if load.notes.len() < REFUSALS && !load.notes.contains(&note) {
                     load.notes.push(note);
                 }

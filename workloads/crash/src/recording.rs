@@ -58,6 +58,8 @@ pub(super) struct Load {
     pub(super) failure: Option<String>,
     /// How the store ended, if it failed during a graceful stop.
     pub(super) failed_stop: Option<String>,
+    /// The script's writes that the store refused however often they were sent.
+    pub(super) refusals: Vec<Refusal>,
     /// Whether a command was killed at its time limit.
     pub(super) timed_out: bool,
     /// What the store served wrongly after a restart or a disk error. Its files may still be intact.
@@ -66,6 +68,13 @@ pub(super) struct Load {
     pub(super) assertion: Option<(Finding, String)>,
     /// What else was not tested.
     pub(super) notes: Vec<String>,
+}
+
+pub(super) struct Refusal {
+    pub(super) write: Invocation,
+    pub(super) error: String,
+    /// How many writes had been acknowledged.
+    pub(super) after: usize,
 }
 
 impl Load {

@@ -135,7 +135,7 @@ impl<'a> Store<'a> {
         let writes = if is_full {
             Vec::new()
         } else {
-            self.workload.further_writes()
+            self.workload.further_writes(state.past)
         };
         let written = (first.clone()).and_then(|_| {
             writes
@@ -172,7 +172,7 @@ impl<'a> Store<'a> {
             };
             Invocation::new(write.f, key, write.value.clone())
         });
-        let mut writes = [&self.workload.further_writes(), state.past.writes].concat();
+        let mut writes = [&self.workload.further_writes(state.past), state.past.writes].concat();
         writes.extend(copies);
         self.is_parked = false;
         self.cluster.discard_lab()?;
@@ -447,6 +447,8 @@ impl<'a> Store<'a> {
                     Outcome::Fail { error } | Outcome::Info { error } => {
                         return Err(format!("`{}` failed: {error}", operation.f));
                     }
+                    // An earlier attempt may have taken effect. The reads after the next start show whether it has.
+                    Outcome::Mismatch { .. } if matches!(operation.f, "cas" | "delete") => {}
                     Outcome::Mismatch { .. } => {
                         return Err(format!("`{}` failed: mismatch", operation.f));
                     }

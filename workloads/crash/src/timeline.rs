@@ -156,11 +156,7 @@ impl<'a> Timeline<'a> {
     /// The operations that were acknowledged at `point`, by their names in the checklist.
     pub(super) fn acknowledged_writes(&self, point: usize) -> std::collections::BTreeSet<&'static str> {
         let writes = self.recording.load.writes.get(self.acknowledgements(point));
-        let name = |write: &ordeal_model::Invocation| match ordeal_model::probe::is_create(write) {
-            true => "create",
-            false => write.f,
-        };
-        let names = writes.unwrap_or_default().iter().map(name);
+        let names = writes.unwrap_or_default().iter().map(super::refusals::name_of);
         names.filter(|it| *it != ordeal_model::DUMP).collect()
     }
 

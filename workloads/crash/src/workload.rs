@@ -45,8 +45,8 @@ pub(super) trait Workload: Send + Sync {
     /// The operations that observe the state after `past`.
     fn reads(&self, past: Past<'_>) -> Result<Vec<Read>>;
 
-    /// The operations that follow a recovery. Each may be sent more than once.
-    fn further_writes(&self) -> Vec<Invocation> {
+    /// The operations that follow a recovery after `past`. Each may be sent more than once.
+    fn further_writes(&self, _past: Past<'_>) -> Vec<Invocation> {
         Vec::new()
     }
 

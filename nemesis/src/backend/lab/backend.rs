@@ -101,7 +101,9 @@ impl LabBackend {
         holds_fsyncs: bool,
     ) -> Result<Probe, BackendError> {
         let machine = self.lab.machine(node)?;
-        let needs_data = !faults.is_empty() || holds_fsyncs && !self.is_stateless(machine);
+        // Held fsyncs and full disks are injected into all nodes at once, which may include stateless ones.
+        let is_for_all = faults.iter().all(|it| *it == DiskFault::Full);
+        let needs_data = (holds_fsyncs || !faults.is_empty()) && !(is_for_all && self.is_stateless(machine));
         let set_and_try = |disk: &Disk| match disk.set_faults(faults, holds_fsyncs) {
             Ok(Some(flipped)) => (true, flipped),
             // A fault has no effect on an empty disk, so report that. When healing, an empty disk is fine.

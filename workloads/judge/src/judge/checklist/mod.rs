@@ -106,7 +106,9 @@ impl Ticked {
             if conduct.faults.iter().any(has_taken_effect) {
                 self.checklist.tick(item);
             } else if is_whole {
-                let why = format!("{kind} faults were planned, but none took effect");
+                let why = format!(
+                    "{kind} faults were planned, but none took effect; to pass without them, leave them out of --nemesis, or use --except"
+                );
                 self.miss(item, DoubtKind::FaultHadNoEffect.because(why));
             } else {
                 self.checklist.set(item, State::Open, "the run was cut short");
@@ -295,9 +297,7 @@ fn excuse(conduct: &Conduct, phase: &str, f: &str) -> String {
     let has_worked = conduct.done.values().any(|by_f| by_f.contains_key(f));
     excuses.get(f).map_or_else(String::new, |(error, count)| {
         let advice = match has_worked {
-            true if phase == LOAD && error == "timeout" => {
-                " (if the store is overloaded, lower --rate or --concurrency)"
-            }
+            true if phase == LOAD => " (if the store is overloaded, lower --rate or --concurrency)",
             true => "",
             false => " (check the system file with `workloads doctor`)",
         };

@@ -54,8 +54,12 @@ impl Attempt {
         let once = options.using_keys_once(requirement.function);
         let renewed = once.and_then(|it| it.on_new_keys(&requirement.request, load));
         // A store may limit the rate of writes to a key, and a lock may expire, so late retries alternate their pace.
-        let tries = requirement.nodes[node].tries;
-        let is_slow = tries >= TRIES && !tries.is_multiple_of(2);
+        let AtNode {
+            tries,
+            has_failed_after_write,
+            ..
+        } = requirement.nodes[node];
+        let is_slow = has_failed_after_write && tries >= TRIES && !tries.is_multiple_of(2);
         Self {
             requirement: Some(place),
             node,
@@ -107,6 +111,7 @@ impl Attempt {
         it.may_resend = self.may_resend;
         let at = &mut it.nodes[self.node];
         let has_succeeded = end.as_ref().is_some_and(|it| !matches!(it, Step::Failed));
+        at.has_failed_after_write = !has_succeeded && (at.has_failed_after_write || self.due > self.began);
         if has_succeeded
             && at.streak < Debt::LONGEST_STREAK
             && traffic.functions[&it.function].is_erratic_at(self.node)

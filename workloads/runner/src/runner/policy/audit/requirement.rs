@@ -42,6 +42,8 @@ pub(super) struct AtNode {
     pub(super) streak: u32,
     /// Whether it has had such a success.
     pub(super) is_intermittent: bool,
+    /// Whether an attempt since its last success has failed after one of its own writes had succeeded.
+    pub(super) has_failed_after_write: bool,
     /// When its last completed attempt began.
     pub(super) tried: Nanos,
     /// When the next may begin.
