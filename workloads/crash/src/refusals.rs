@@ -13,7 +13,7 @@ pub(super) fn name_of(write: &Invocation) -> &'static str {
 
 /// Whether a store that takes one of the writes should take the other. It may limit the size of values.
 pub(super) fn is_alike(one: &Invocation, other: &Invocation) -> bool {
-    let is_large = |write: &Invocation| write.value.to_string().len() > PAGE;
+    let is_large = |write: &Invocation| write.value.to_json().to_string().len() > PAGE;
     name_of(one) == name_of(other) && is_large(one) == is_large(other)
 }
 

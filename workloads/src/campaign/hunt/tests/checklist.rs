@@ -83,7 +83,7 @@ fn hunt_gives_up_on_an_item_and_names_the_flag_that_excludes_it() {
     let never = |it: &mut Entry| {
         it.observation
             .ticks
-            .retain(|it| it.topic != Topic::SnapshotTransfer)
+            .retain(|it| it.topic != Topic::SnapshotTransfer);
     };
     let first = hunt(ETCD).expect("valid");
     let past = overtime(&first, never);
