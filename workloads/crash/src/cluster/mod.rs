@@ -62,7 +62,7 @@ impl Crash {
             setup,
             handle,
         };
-        let record = on_thread(|| recorder.record(dir, args.budget()))?;
+        let record = on_thread(|| recorder.record(dir, args.budget(), args.required_time()))?;
         let trials = Trials::new(recorder, dir, record.writes.len());
         let recorded = match record.has_dumps {
             true => None,

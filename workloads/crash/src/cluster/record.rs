@@ -137,8 +137,14 @@ struct Session<'a, 'b> {
 }
 
 impl Recorder<'_> {
-    /// Records all situations, in at most two thirds of `budget`. It needs a thread of its own.
-    pub(super) fn record(self, dir: &RunDir, budget: Duration) -> Result<ClusterRecord> {
+    /// Records all situations, in at most two thirds of `budget` or a third of the `required_time`, whichever is longer.
+    /// It needs a thread of its own.
+    pub(super) fn record(
+        self,
+        dir: &RunDir,
+        budget: Duration,
+        required_time: Duration,
+    ) -> Result<ClusterRecord> {
         let (began, budget) = (Instant::now(), budget.min(LONGEST_BUDGET));
         let record = self.with_cluster(dir, None, |player, has_large_values| {
             let folders = Vec::from_iter((0..self.setup.config.nodes).map(|it| dir.join(name(it).as_str())));
@@ -148,7 +154,7 @@ impl Recorder<'_> {
                     .map(|it| other_files(it))
                     .collect::<Result<Vec<_>>>()
             };
-            let mut session = Session::new(player, dir, began + budget * 2 / 3);
+            let mut session = Session::new(player, dir, began + (budget * 2).max(required_time) / 3);
             session.play(&self.setup.scripts[0])?;
             std::thread::sleep(SETTLING);
             let (quiet, dirs) = (Instant::now(), load_dirs()?);
