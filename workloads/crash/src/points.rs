@@ -9,14 +9,13 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 
 use super::names::pattern;
+use super::recording::PAGE;
 use super::timeline::Timeline;
 
 /// How many points of the growth are kept for each pattern of calls.
 const REPEATS: usize = 3;
 /// How many of the files with unsynced data, the latest ones, distinguish two points.
 const EXPOSED_FILES: usize = 3;
-/// The size of the disk's pages, in bytes.
-pub(super) const PAGE: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Points {

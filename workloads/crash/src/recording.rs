@@ -12,6 +12,8 @@ use ordeal_model::Invocation;
 
 /// The most bytes that one node may write during a recording. All of them are kept in memory.
 pub(super) const LIMIT: u64 = 1 << 30;
+/// The size of the disk's pages, in bytes.
+pub(super) const PAGE: usize = 4096;
 
 pub(super) struct Recording {
     /// The calls of each node's disk.

@@ -3,8 +3,7 @@
 use ordeal_model::probe::is_create;
 use ordeal_model::{Doubt, DoubtKind, Invocation};
 
-use super::points::PAGE;
-use super::recording::{Load, Refusal};
+use super::recording::{Load, PAGE, Refusal};
 
 /// The name of a write in the checklist.
 pub(super) fn name_of(write: &Invocation) -> &'static str {

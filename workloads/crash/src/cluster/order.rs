@@ -12,7 +12,8 @@ use rand::seq::SliceRandom;
 
 use super::record::ClusterRecord;
 use crate::names::pattern;
-use crate::points::{PAGE, Points};
+use crate::points::Points;
+use crate::recording::PAGE;
 use crate::timeline::Timeline;
 
 /// The file that counts the checked points of each kind, so that a later exploration can go on from there.
