@@ -179,6 +179,21 @@ fn partition_does_not_count_if_nodes_avoid_the_proxies() {
 }
 
 #[test]
+fn partition_does_not_count_if_nodes_use_udp_or_unix_sockets() {
+    let unix = format!("unix/callers-{}", std::process::id());
+    for (path, reason) in [("udp", "listens for UDP"), (&unix, "has a Unix socket")] {
+        let up = Up::start(&[ON_LOCALHOST]);
+        up.assert_reaches(1, "2");
+        up.assert_reaches(1, path);
+        up.nemesis("partition one n1");
+        up.nemesis("heal");
+        up.assert_reaches(2, path);
+        let (has_succeeded, out) = up.try_nemesis("partition one n1");
+        assert!(!has_succeeded && out.contains(reason), "{out}");
+    }
+}
+
+#[test]
 fn program_on_a_dead_nodes_port_gets_no_connection() {
     let up = Up::start(&[ON_LOCALHOST]);
     let real = up.get(1, "address", 1).unwrap();

@@ -2,19 +2,42 @@
 
 GET /N calls member N, counted from 1, and returns `reached` or `failed`. GET /to/HOST:PORT calls that address.
 GET /keep/N only connects to member N, and GET /kept/N then makes its call on that connection.
-GET /address returns where the node listens.
+GET /address returns where the node listens. GET /udp makes it listen for datagrams too.
+GET /unix/NAME makes it listen on that Unix socket and accept one connection later, or connect if another node listens.
 """
 
 import http.client
 import http.server
 import socket
 import sys
+import threading
 
 address, members = sys.argv[1], sys.argv[2].split(",")
 kept: dict[str, socket.socket] = {}
 
 
+def share_unix_socket(name: str) -> str:
+    end = kept["unix"] = socket.socket(socket.AF_UNIX)
+    if end.connect_ex(f"\0{name}") == 0:
+        return end.recv(7).decode()
+
+    def accept() -> None:
+        kept["accepted"] = end.accept()[0]
+        kept["accepted"].sendall(b"reached")
+
+    end.bind(f"\0{name}")
+    end.listen()
+    threading.Thread(target=accept).start()
+    return "reached"
+
+
 def call(target: str, timeout: float, mode: str) -> str:
+    if mode == "udp":
+        kept[mode] = socket.socket(type=socket.SOCK_DGRAM)
+        kept[mode].bind((host, 0))
+        return "reached"
+    if mode == "unix":
+        return share_unix_socket(target)
     connection = http.client.HTTPConnection(target, timeout=timeout)
     try:
         if mode == "keep":

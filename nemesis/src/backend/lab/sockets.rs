@@ -1,4 +1,4 @@
-//! Reads the kernel's table of the TCP sockets in this network namespace, and finds those of a node.
+//! Reads the kernel's tables of the sockets in this network namespace, and finds those of a node.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
@@ -13,6 +13,9 @@ use crate::os::process_tree::sockets_of;
 
 /// From linux/sock_diag.h.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
+/// From linux/unix_diag.h.
+const UDIAG_SHOW_PEER: u32 = 4;
+const UNIX_DIAG_PEER: u16 = 2;
 
 /// One end of a connection, or a listener.
 #[derive(Debug)]
@@ -46,11 +49,36 @@ pub(super) fn of_node(machine: &Machine) -> NodeSockets {
     all
 }
 
-/// All sockets, including those of connections that were closed in the last minute.
+/// All TCP sockets, including those of connections that were closed in the last minute.
 pub(super) fn all() -> Vec<Socket> {
-    // Treat a missing file as empty, because a kernel without IPv6 has no `tcp6`.
+    table(["tcp", "tcp6"])
+}
+
+/// All UDP sockets.
+pub(super) fn udp() -> Vec<Socket> {
+    table(["udp", "udp6"])
+}
+
+fn table(files: [&str; 2]) -> Vec<Socket> {
+    // Treat a missing file as empty, because a kernel may lack IPv6.
     let read = |name| std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default();
-    (read("tcp") + &read("tcp6")).lines().filter_map(parse).collect()
+    files.map(read).concat().lines().filter_map(parse).collect()
+}
+
+/// The inode of the other end, if `inode` is that of a connected Unix socket (sock_diag(7)).
+pub(super) fn unix_peer(inode: u64) -> Option<u64> {
+    // The request is a `struct unix_diag_req`, for any state and any cookie.
+    let inode = u32::try_from(inode).ok()?;
+    let mut request = vec![libc::AF_UNIX as u8, 0, 0, 0];
+    for field in [u32::MAX, inode, UDIAG_SHOW_PEER, u32::MAX, u32::MAX] {
+        request.extend(field.to_ne_bytes());
+    }
+    let response = exchange(SockProtocol::NetlinkSockDiag, SOCK_DIAG_BY_FAMILY, 0, &request).ok()?;
+    // After the header and a `struct unix_diag_msg` comes the attribute that was asked for, if the socket has a peer.
+    let peer = u32::from_ne_bytes(response.get(36..40)?.try_into().ok()?);
+    let is_peer = response[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes()
+        && response[34..36] == UNIX_DIAG_PEER.to_ne_bytes();
+    is_peer.then_some(peer.into())
 }
 
 /// The addresses of the listeners whose inodes are `wanted`, in order.
@@ -94,7 +122,7 @@ pub(super) fn listener_at(address: SocketAddrV4) -> Option<u64> {
     inode(address, SocketAddrV4::new(0.into(), 0))
 }
 
-/// Parses a line of `/proc/net/tcp` or `tcp6`.
+/// Parses a line of `/proc/net/tcp` or a table like it.
 fn parse(line: &str) -> Option<Socket> {
     let mut fields = line.split_ascii_whitespace().skip(1);
     Some(Socket {

@@ -165,6 +165,8 @@ pub enum Note {
     Healed { not_ready: Vec<String> },
     /// A node was not ready after the final heal.
     Absent { node: String },
+    /// At the end of the run, link faults did not apply to all traffic between the nodes.
+    Bypassed { why: String },
     /// A node failed an audit while it was suspended, although no fault had paused it.
     Suspended { node: String },
     /// A step of a scenario has ended. It chose `nodes`, unless it has a `failure`.

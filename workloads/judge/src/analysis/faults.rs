@@ -279,7 +279,7 @@ impl Interval {
 }
 
 /// Returns a reason to call the run inconclusive if the nodes' traffic bypassed the proxies that inject link faults.
-/// Only the last link fault is examined: a real bypass is reported again at every later fault, whereas an early report
+/// Only the last link fault and the end of the run are examined: a real bypass is reported again at every later fault, whereas an early report
 /// may only mean that the nodes had not used the proxies yet.
 pub(crate) fn bypassed_links(history: &History) -> Option<Doubt> {
     let mut events = history.nemesis_events().iter().rev();
@@ -289,12 +289,19 @@ pub(crate) fn bypassed_links(history: &History) -> Option<Doubt> {
     })?;
     // The links themselves are checked by another kind of probe, so a `Probe::Trial` here is the result of the check
     // for a bypass.
-    last.seen.iter().find_map(|probe| match probe {
-        Probe::Trial { node, seen, .. } if !probe.as_wanted() => {
-            Some(DoubtKind::LinksBypassed.because(format!("link faults were not tested at {node}: {seen}")))
-        }
+    let at_fault = last.seen.iter().find_map(|probe| match probe {
+        Probe::Trial { node, seen, .. } if !probe.as_wanted() => Some(format!(" at {node}: {seen}")),
         _ => None,
-    })
+    });
+    let at_end = || {
+        let mut events = history.nemesis_events().iter().rev();
+        events.find_map(|event| match Entry::of(event) {
+            Entry::Note(Note::Bypassed { why }) => Some(format!(": {why}")),
+            _ => None,
+        })
+    };
+    let why = at_fault.or_else(at_end)?;
+    Some(DoubtKind::LinksBypassed.because(format!("link faults were not tested{why}")))
 }
 
 fn succeeded_on(probe: &Probe) -> Option<String> {
@@ -349,5 +356,11 @@ mod tests {
         };
         assert_eq!(doubt(false, true), Some(DoubtKind::LinksBypassed));
         assert_eq!(doubt(true, false), None);
+
+        let at_end = json!({"event": "bypassed", "why": "a bypass"});
+        for (fault, is_doubted) in [(partition(false), true), (kill, false)] {
+            let history = history(&json!({}), vec![nemesis(1, &fault), nemesis(2, &at_end)]);
+            assert_eq!(bypassed_links(&history).is_some(), is_doubted, "{fault}");
+        }
     }
 }

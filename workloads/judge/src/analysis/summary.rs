@@ -302,6 +302,7 @@ impl Reader {
             | Note::Audit(_)
             | Note::Unrecovered { .. }
             | Note::Absent { .. }
+            | Note::Bypassed { .. }
             | Note::Unresponsive { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();

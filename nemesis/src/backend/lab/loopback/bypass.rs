@@ -12,6 +12,9 @@ use crate::fault::probe::Probe;
 /// The shortest time between two searches while the links stay faulty. A storm changes them far more often.
 const INTERVAL: Duration = Duration::from_secs(1);
 const FIX: &str = "list all `ports` in [node], and let nodes learn only {advertise} (see docs/clusters.md)";
+const NOT_TCP: &str = "the proxies carry only TCP: use the full lab, or make the nodes use TCP";
+/// The kernel gives lower ports only to sockets that ask for them.
+const FIRST_EPHEMERAL_PORT: u16 = 32768;
 const HIDDEN: &str = "a node forbids reading its /proc/PID/fd, so Ordeal cannot tell whether link faults apply to its \
                       connections: use the full lab, or run Ordeal as root with CAP_SYS_PTRACE";
 
@@ -48,11 +51,15 @@ impl Detector {
             if let Some((node, _)) = shared.addresses.all_ports().find(is_hidden) {
                 return (shared.machines.len() > 1).then(|| failed(node, HIDDEN));
             }
-            self.found = self.search(shared, &table, &open).map(|(node, to)| {
+            let over_tcp = self.search(shared, &table, &open).map(|(node, to)| {
                 let seen =
                     format!("a connection to {to} bypasses the proxies, unless the node itself made it");
-                failed(node, &format!("{seen}: {FIX}"))
+                (node, format!("{seen}: {FIX}"))
             });
+            let found = over_tcp
+                .or_else(|| over_udp(&open))
+                .or_else(|| over_unix(&table, &open));
+            self.found = found.map(|(node, seen)| failed(node, &seen));
             self.searched = (!shared.links.are_good()).then(Instant::now);
         }
         let unused = format!("no node has connected to another through the TCP proxies: {FIX}");
@@ -99,4 +106,44 @@ impl Detector {
             .filter(|(to, from)| from.ip() != PROXY_SOURCE && !self.self_connected.contains(to))
             .find_map(|(to, _)| Some((*listeners.get(&to)?, to)))
     }
+}
+
+/// Describes a node that listens for datagrams, if another node can send them.
+fn over_udp(open: &[NodeSockets]) -> Option<(usize, String)> {
+    let table = sockets::udp();
+    let owned = Vec::from_iter(
+        table
+            .iter()
+            .filter_map(|it| Some((owner_of(open, it.inode)?, it))),
+    );
+    let is_listening = |it: &Socket| {
+        it.remote.port() == 0 && (!it.local.ip().is_unspecified() || it.local.port() < FIRST_EPHEMERAL_PORT)
+    };
+    let has_sender = |node: usize| owned.iter().any(|(other, _)| *other != node);
+    let (node, socket) = owned
+        .iter()
+        .find(|(node, it)| is_listening(it) && has_sender(*node))?;
+    Some((
+        *node,
+        format!("it listens for UDP at {}, but {NOT_TCP}", socket.local),
+    ))
+}
+
+/// Describes a node that is connected to another through a Unix socket.
+fn over_unix(tcp: &[Socket], open: &[NodeSockets]) -> Option<(usize, String)> {
+    let tcp: HashSet<u64> = tcp.iter().map(|it| it.inode).collect();
+    let is_connected = |node: usize| {
+        let others = open[node].inodes.iter().filter(|it| !tcp.contains(it));
+        let mut peers = others.filter_map(|it| owner_of(open, sockets::unix_peer(*it)?));
+        peers.any(|peer| peer != node)
+    };
+    let node = (0..open.len()).find(|node| is_connected(*node))?;
+    Some((
+        node,
+        format!("it has a Unix socket to another node, but {NOT_TCP}"),
+    ))
+}
+
+fn owner_of(open: &[NodeSockets], inode: u64) -> Option<usize> {
+    open.iter().position(|it| it.inodes.contains(&inode))
 }

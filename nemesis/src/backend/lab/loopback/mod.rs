@@ -68,6 +68,10 @@ impl Loopback {
     }
 
     pub(super) fn lay(&self, links: &LinkMatrix) {
+        if links.is_good() && !self.shared.links.are_good() {
+            // A node may use another route only while its link is cut. The detector remembers what it finds.
+            self.bypass();
+        }
         self.shared.links.lay(links);
         if links.is_good() {
             self.detector.lock().searched = None;

@@ -131,6 +131,9 @@ impl Run<'_> {
         for node in self.cluster.absent().iter().map(ToString::to_string) {
             Note::Absent { node }.record(recorder, "absent");
         }
+        if let Some(why) = tokio::task::block_in_place(|| self.cluster.bypass()) {
+            Note::Bypassed { why }.record(recorder, "bypassed");
+        }
         Healed {
             undone_at,
             ready_at: Note::Healed { not_ready }.record(recorder, "healed"),
