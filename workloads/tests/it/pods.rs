@@ -229,6 +229,17 @@ fn faults_and_clients_follow_a_pod_to_its_new_address() {
 }
 
 #[test]
+fn deletion_is_refused_if_it_would_erase_the_data() {
+    let mock = Mock::start("emptyDir");
+    let delete = r#"{"fault": "action", "name": "delete-pod", "target": "db-0"}"#;
+    for faults in ["--nemesis delete-pod", &plan(&mock, "6s", "200ms", &[delete])] {
+        let (code, _, errors) = mock.run(&format!("run {LOAD} {PODS} --yes {faults}"));
+        assert_eq!(code, Some(254), "{errors}");
+        assert!(errors.contains("persistent volume"), "{errors}");
+    }
+}
+
+#[test]
 fn exit_code_2_is_a_crash_after_a_panic_and_not_after_a_failed_health_check() {
     for (problem, expected) in [("", 0), ("panic", 1)] {
         let mock = Mock::start(problem);

@@ -40,9 +40,12 @@ def pods():
 
 def new_pod(name, address, port):
     container = {"name": "db", "image": "db:1", "ports": [{"containerPort": port}], "livenessProbe": {}}
+    container["volumeMounts"] = [{"name": "data"}, {"name": "tmp"}]
+    data = {"emptyDir": {}} if PROBLEM == "emptyDir" else {"persistentVolumeClaim": {}}
+    volumes = [{"name": "data", **data}, {"name": "tmp", "emptyDir": {}}]
     return {
         "metadata": {"name": name, "uid": address, "ownerReferences": [{"controller": True, "kind": "StatefulSet"}]},
-        "spec": {"containers": [container]},
+        "spec": {"containers": [container], "volumes": volumes},
         "status": {
             "phase": "Running",
             "podIPs": [{"ip": address}],

@@ -21,6 +21,10 @@ const START_FAILURES: [&str; 3] = [
     "RunContainerError",
 ];
 
+/// The kinds of volume that are deleted with their pod, and those to which no container can write.
+const TEMPORARY_VOLUMES: [&str; 2] = ["emptyDir", "ephemeral"];
+const READ_ONLY_VOLUMES: [&str; 5] = ["configMap", "secret", "projected", "downwardAPI", "image"];
+
 /// Why a pod or one of its containers has not started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -165,6 +169,18 @@ impl Pod {
     /// The specification of the store's container.
     pub(super) fn spec(&self) -> &Value {
         self.named(&self.json["spec"]["containers"])
+    }
+
+    /// Whether the store's container can write to some volumes, all of which are deleted with the pod.
+    pub(super) fn has_only_temporary_volumes(&self) -> bool {
+        let is_of = |volume: &Value, kinds: &[&str]| kinds.iter().any(|kind| volume.get(kind).is_some());
+        let is_mounted = |volume: &Value| {
+            items(&self.spec()["volumeMounts"])
+                .any(|it| it["name"] == volume["name"] && it["readOnly"] != true)
+        };
+        let volumes = items(&self.json["spec"]["volumes"]);
+        let writable = Vec::from_iter(volumes.filter(|it| is_mounted(it) && !is_of(it, &READ_ONLY_VOLUMES)));
+        !writable.is_empty() && writable.iter().all(|it| is_of(it, &TEMPORARY_VOLUMES))
     }
 
     /// The status of the store's container.

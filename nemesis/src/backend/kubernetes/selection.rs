@@ -331,6 +331,18 @@ impl Selection {
         self.require_all(|pod| pod.controller().is_none().then_some(why))
     }
 
+    /// Whether these pods can be expected to keep their data when they are deleted.
+    ///
+    /// # Errors
+    /// If a store's only writable volumes are deleted with its pod.
+    pub fn survives_deletion(&self) -> Result<(), Unsupported> {
+        let why = (
+            "has no volume that outlives it, so a deletion would erase the store's data",
+            "replace its emptyDir with a persistent volume, or test it with kills",
+        );
+        self.require_all(|pod| pod.has_only_temporary_volumes().then_some(why))
+    }
+
     fn require_all(
         &self,
         problem: impl Fn(&Pod) -> Option<(&'static str, &'static str)>,

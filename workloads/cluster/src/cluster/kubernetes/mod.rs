@@ -64,7 +64,7 @@ impl Kubernetes {
             port,
             images: selection.images().join(", "),
             unsupported: Ability::ALL.into_iter().filter_map(refusal).collect(),
-            undeletable: selection.can_delete().err(),
+            undeletable: selection.can_delete().and(selection.survives_deletion()).err(),
         };
         Ok(Self {
             description,
