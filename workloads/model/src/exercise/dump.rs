@@ -238,6 +238,18 @@ impl Dump {
         }
     }
 
+    /// Whether it has a key of `round`.
+    pub fn has_round(&self, round: usize) -> bool {
+        self.entries.keys().any(|path| is_of_round(path, round))
+    }
+
+    /// Adds the keys of `round` that `other` has.
+    pub fn add_round(&mut self, round: usize, other: Self) {
+        let entries = other.entries.into_iter();
+        self.entries
+            .extend(entries.filter(|(path, _)| is_of_round(path, round)));
+    }
+
     /// The fields that `other` has different values for.
     pub fn changes(&self, other: &Self) -> Vec<Change> {
         let mut changes = Vec::new();
@@ -279,6 +291,10 @@ impl Dump {
         self.entries
             .extend(recorded["changed"].as_object().map_or_else(Map::new, Map::clone));
     }
+}
+
+fn is_of_round(path: &str, round: usize) -> bool {
+    Owner::of(path).is_some_and(|it| it.round == round)
 }
 
 fn compare(path: &str, from: Option<&Json>, to: Option<&Json>, changes: &mut Vec<Change>) {

@@ -9,6 +9,7 @@
 //! - A finding explains only differences in its own fields. Once the finding is shrunk, it explains them only in
 //!   sequences that contain its culprit, which is the last request of the shrunk sequence.
 
+mod copies;
 mod dump;
 mod findings;
 mod generate;
@@ -22,6 +23,7 @@ mod suspects;
 mod tests;
 mod witness;
 
+pub use copies::{Copies, odd_copy};
 pub use dump::{Change, Dump, DumpRules, LARGEST_DUMP, Yield};
 pub use generate::Sequences;
 pub use keys::{KEYS, Owner, round_prefix};

@@ -18,12 +18,24 @@ fn symptom(response: &Response) -> Symptom {
     (response.request.name.clone(), kind_of(&response.error))
 }
 
+/// A request's name, and that of the last accepted request on its key.
+type Succession = (String, Option<String>);
+
+fn succession(request: &Request, earlier: &[Request]) -> Succession {
+    let start = request.text.find("{prefix}");
+    let key = start.and_then(|at| request.text.get(at..=at + "{prefix}".len()));
+    let mut accepted = earlier.iter().filter(|it| it.is_accepted);
+    let previous = accepted.rfind(|it| key.is_none_or(|key| it.text.contains(key)));
+    (request.name.clone(), previous.map(|it| it.name.clone()))
+}
+
 #[derive(Debug)]
 pub struct Suspect {
     pub owner: Owner,
     pub request: Request,
-    /// The sequence that ends with the largest accepted request of this name.
-    pub largest: Vec<Request>,
+    /// Sequences that ended with an accepted request of this name: the largest one, and one that followed the same
+    /// request on its key.
+    pub precedents: Vec<Vec<Request>>,
     symptom: Symptom,
 }
 
@@ -38,9 +50,11 @@ impl Suspect {
 pub struct Suspects {
     /// What occurred before the first fault, or has been examined.
     explained: BTreeSet<Symptom>,
-    pending: BTreeMap<Symptom, (Owner, Request)>,
+    pending: BTreeMap<Symptom, (Owner, Request, Succession)>,
     /// For each name, the size of the largest accepted request, and its sequence.
     largest: BTreeMap<String, (usize, Vec<Request>)>,
+    /// The first sequence that ended with an accepted request in each succession.
+    accepted: BTreeMap<Succession, Vec<Request>>,
 }
 
 impl Suspects {
@@ -50,17 +64,18 @@ impl Suspects {
         if !request.has_key() {
             return;
         }
+        let succession = succession(request, earlier);
         if response.outcome == Outcome::Ok {
-            let (size, largest) = (
-                rendered_size(&request.text),
-                self.largest.entry(request.name.clone()).or_default(),
-            );
+            let sequence = || [earlier, std::slice::from_ref(request)].concat();
+            let size = rendered_size(&request.text);
+            let largest = self.largest.entry(request.name.clone()).or_default();
             if size > largest.0 {
-                *largest = (size, [earlier, std::slice::from_ref(request)].concat());
+                *largest = (size, sequence());
             }
+            self.accepted.entry(succession).or_insert_with(sequence);
         } else if follows_fault {
-            self.pending
-                .insert(symptom(response), (response.owner, request.clone()));
+            let suspect = (response.owner, request.clone(), succession);
+            self.pending.insert(symptom(response), suspect);
         } else {
             self.explained.insert(symptom(response));
         }
@@ -69,14 +84,15 @@ impl Suspects {
     /// Removes and returns the suspects of `round`. The keys of earlier rounds may have been cleared.
     pub fn take(&mut self, round: usize) -> Vec<Suspect> {
         let pending = std::mem::take(&mut self.pending).into_iter();
-        let due =
-            pending.filter(|(symptom, (owner, _))| owner.round == round && !self.explained.contains(symptom));
-        due.filter_map(|(symptom, (owner, request))| {
-            let largest = self.largest.get(&request.name)?.1.clone();
+        let due = pending
+            .filter(|(symptom, (owner, ..))| owner.round == round && !self.explained.contains(symptom));
+        due.filter_map(|(symptom, (owner, request, succession))| {
+            let mut precedents = vec![self.largest.get(&request.name)?.1.clone()];
+            precedents.extend(self.accepted.get(&succession).cloned());
             Some(Suspect {
                 owner,
                 request,
-                largest,
+                precedents,
                 symptom,
             })
         })

@@ -202,11 +202,24 @@ impl Testbed for LiveTestbed<'_> {
         Ok(all.into_iter().map(|(_, response)| response).collect())
     }
 
-    async fn dump(&mut self, node: usize, keys: (usize, usize)) -> Result<(Dump, usize), String> {
+    async fn dump(
+        &mut self,
+        node: usize,
+        keys: (usize, usize),
+        older: Option<(usize, usize)>,
+    ) -> Result<(Dump, usize), String> {
         let (recorder, member) = (&self.workers.recorder, &self.cluster.serving()[node]);
         let invocation = Invocation::new(DUMP, round_prefix(keys.0), Value::Nil);
         recorder.invoke(ProcessId(0), member.id.as_str(), &invocation, None);
-        let result = self.exerciser.dump(&self.workers.client, member, keys).await;
+        let dump_of = |keys| self.exerciser.dump(&self.workers.client, member, keys);
+        let whole = async {
+            let (mut dump, size) = dump_of(keys).await?;
+            if let Some(older) = older.filter(|it| !dump.has_round(it.0)) {
+                dump.add_round(older.0, dump_of(older).await?.0);
+            }
+            Ok::<_, String>((dump, size))
+        };
+        let result = whole.await;
         let outcome = match &result {
             Ok((dump, _)) => {
                 let previous = std::mem::replace(&mut self.last_dump, dump.clone());

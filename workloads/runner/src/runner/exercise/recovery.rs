@@ -77,15 +77,17 @@ impl<T: Testbed> Exerciser<T> {
             let Some(refusal) = repeated.filter(|it| suspect.recurs_in(it)) else {
                 return Ok(true);
             };
-            let is_contradicted = has_old_keys
-                && self
-                    .repeat(None, &sequence)
-                    .await?
-                    .is_some_and(|it| it.outcome == Outcome::Ok)
-                || self
-                    .repeat(None, &suspect.largest)
-                    .await?
-                    .is_some_and(|it| suspect.recurs_in(&it));
+            let mut is_contradicted = false;
+            if has_old_keys {
+                let on_new_keys = self.repeat(None, &sequence).await?;
+                is_contradicted = on_new_keys.is_some_and(|it| it.outcome == Outcome::Ok);
+            }
+            for precedent in &suspect.precedents {
+                if !is_contradicted {
+                    let again = self.repeat(None, precedent).await?;
+                    is_contradicted = again.is_some_and(|it| suspect.recurs_in(&it));
+                }
+            }
             if !is_contradicted {
                 return Ok(false);
             }

@@ -40,6 +40,8 @@ pub(super) struct Exerciser<T> {
     pub(super) injected: Vec<FaultSpec>,
     /// Identifies the keys of the current round: the round's number, and how many sequences and markers it has.
     pub(super) keys: (usize, usize),
+    /// The keys of the first search round, unless they are cleared. Later rounds compare them too.
+    first_keys: Option<(usize, usize)>,
     /// How many probes this round has sent. Their keys are numbered after those of the markers.
     pub(super) probes: usize,
     /// Whether the deadline has ended the search.
@@ -73,6 +75,7 @@ impl<T: Testbed> Exerciser<T> {
             writer: 0,
             injected: Vec::new(),
             keys: (0, 0),
+            first_keys: None,
             probes: 0,
             is_late: false,
             applies_late: false,
@@ -89,6 +92,9 @@ impl<T: Testbed> Exerciser<T> {
         let (sequences, is_search) = (round.sequences.len(), round.purpose == Purpose::Search);
         self.keys = (self.ledger.rounds.len(), sequences + round.faults.len() + 1);
         self.probes = 0;
+        if is_search && !self.options.clears {
+            self.first_keys.get_or_insert(self.keys);
+        }
         self.mark(&Mark::Round {
             purpose: round.purpose,
             faults: round.faults.clone(),
@@ -214,7 +220,9 @@ impl<T: Testbed> Exerciser<T> {
     /// Returns a change since the node's last dump.
     async fn dump(&mut self, node: usize) -> Result<Option<Change>, String> {
         let dump;
-        (dump, self.dump_size) = self.testbed.dump(node, self.keys).await?;
+        let is_search = self.ledger.rounds[self.keys.0].purpose == Purpose::Search;
+        let older = self.first_keys.filter(|it| is_search && it.0 < self.keys.0);
+        (dump, self.dump_size) = self.testbed.dump(node, self.keys, older).await?;
         Ok(self.ledger.dump(&self.options.nodes[node], dump))
     }
 

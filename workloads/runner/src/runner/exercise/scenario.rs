@@ -2,9 +2,13 @@
 //!
 //! The round's first sequences are sent before it, and their keys must not change. The load then repeats their accepted
 //! requests on new keys. Some of those copies are further sequences of the round, on which the replicas must agree.
+//! One more copy follows the scenario, to show what those should hold.
 
-use anyhow::{Result, ensure};
-use ordeal_model::{IDLE, Owner, Purpose, Request, Round, Scope, is_scenario};
+use std::collections::BTreeMap;
+
+use anyhow::{Result, anyhow, ensure};
+use checker::history::Outcome;
+use ordeal_model::{Change, Copies, IDLE, Owner, Purpose, Request, Round, Scope, is_scenario, odd_copy};
 
 use super::load::ScenarioRequests;
 use super::round::Exerciser;
@@ -124,8 +128,68 @@ impl<T: Testbed> Exerciser<T> {
     ) -> Result<()> {
         self.find_writer().await?;
         self.confirm_requests(Scope::Keys).await?;
+        let copies = self.send_last_copies(after).await?;
         self.send_marker(marker).await?;
         self.compare(after, false, false).await?;
-        self.compare(after, true, is_baseline).await
+        self.compare(after, true, is_baseline).await?;
+        self.compare_copies(&copies).await
+    }
+
+    /// Repeats each sequence that the store accepted whole, both before the scenario and during it.
+    async fn send_last_copies(&mut self, after: usize) -> Result<Vec<Copies>> {
+        let round = self.keys.0;
+        let owner = |sequence| Owner { round, sequence };
+        let mut originals = BTreeMap::<Vec<&str>, usize>::new();
+        let mut repeats = BTreeMap::<usize, (Owner, Vec<Request>)>::new();
+        let mut all = Vec::new();
+        for (sequence, requests) in self.ledger.rounds[round].sequences.iter().enumerate() {
+            let accepted = requests.iter().filter(|it| it.is_accepted && it.has_key());
+            let texts = Vec::from_iter(accepted.map(|it| it.text.as_str()));
+            if requests.iter().any(|it| it.after < after) {
+                originals.insert(texts, sequence);
+            } else if let Some(original) = originals.get(&texts)
+                && texts.len() == requests.len()
+                && !texts.is_empty()
+            {
+                let unused = owner(self.keys.1 + self.probes + repeats.len());
+                let (last, _) = repeats.entry(*original).or_insert((unused, requests.clone()));
+                all.push(Copies {
+                    before: owner(*original),
+                    during: owner(sequence),
+                    after: *last,
+                });
+            }
+        }
+        self.probes += repeats.len();
+        for response in self
+            .testbed
+            .send(self.writer, repeats.into_values().collect())
+            .await?
+        {
+            if response.outcome != Outcome::Ok {
+                all.retain(|it| it.after != response.owner);
+            }
+            self.ledger
+                .request(response.owner, response.request, response.outcome);
+        }
+        Ok(all)
+    }
+
+    /// Looks for a write of the scenario that every replica has lost. A random request can have the same effect, so that
+    /// is only a doubt.
+    async fn compare_copies(&mut self, copies: &[Copies]) -> Result<()> {
+        let keys = (self.keys.0, self.keys.1 + self.probes);
+        let dumped = self.testbed.dump(self.writer, keys, None).await;
+        let (dump, _) = dumped.map_err(|error| anyhow!("a dump fails: {error:.300}"))?;
+        if let Some(change) = odd_copy(&dump, copies) {
+            let Change { path, from, to } = &change;
+            self.doubts.push(format!(
+                "a write of the scenario may be lost: {path} is {to}, but the same requests left {from} before and \
+                 after the scenario. Confirm it with a built-in workload. If their effect may vary, list such a \
+                 request in `except` of [exercise], or \"{}\" in `ignore`",
+                change.field()
+            ));
+        }
+        Ok(())
     }
 }

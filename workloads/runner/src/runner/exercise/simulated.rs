@@ -52,6 +52,12 @@ pub(super) enum Bug {
     Hangs(usize),
     /// The last node misses the writes that are sent during a scenario.
     MissesScenario,
+    /// Every node loses the last write of each sequence of a scenario.
+    LosesScenario,
+    /// A fault removes the writes of the first round, if they have survived an earlier one.
+    ForgetsOldData,
+    /// After a fault, `set` is refused on a key whose last write was a `set`.
+    RefusesOverwrites,
 }
 
 /// Behaviors that are allowed in a correct store, and must not cause a finding.
@@ -89,6 +95,8 @@ pub(super) struct Simulated {
     pub(super) nodes: usize,
     /// The system promises no recovery once this many faults have been injected.
     pub(super) unpromised_from: Option<usize>,
+    /// Whether nothing clears the store between rounds.
+    pub(super) keeps_data: bool,
     is_in_scenario: bool,
     log: Vec<Write>,
     now: Duration,
@@ -220,6 +228,10 @@ impl Simulated {
                         .any(|it| it.words[1] == words[1] && it.faults < self.faults)
             }
             Bug::RefusesLargeWords => self.faults > 0 && words[2].len() > 1000,
+            Bug::RefusesOverwrites => {
+                let last = self.log.iter().rfind(|it| it.words[1] == words[1]);
+                self.faults > 0 && words[0] == "set" && last.is_some_and(|it| it.words[0] == "set")
+            }
             _ => false,
         };
         let own = self.state(node, &mut self.log.iter().filter(|it| it.words[1] == words[1]));
@@ -312,7 +324,12 @@ impl Testbed for Simulated {
         Ok(responses)
     }
 
-    async fn dump(&mut self, node: usize, keys: (usize, usize)) -> Result<(Dump, usize), String> {
+    async fn dump(
+        &mut self,
+        node: usize,
+        keys: (usize, usize),
+        older: Option<(usize, usize)>,
+    ) -> Result<(Dump, usize), String> {
         let is_unreadable = |bug: &Bug| matches!(*bug, Bug::Unreadable(fault) if self.faults >= fault);
         if self.now < self.loaded_at || node + 1 == self.nodes && self.bugs.iter().any(is_unreadable) {
             return Err("refused: 500 checksum mismatch".to_owned());
@@ -335,10 +352,13 @@ impl Testbed for Simulated {
                 .sum::<u64>()
                 .into();
         }
-        let dump = Dump {
+        let mut dump = Dump {
             position: json!(1),
-            ..DumpRules::default().read(output, keys.0)
+            ..DumpRules::default().read(output.clone(), keys.0)
         };
+        if let Some((round, _)) = older.filter(|_| self.keeps_data) {
+            dump.add_round(round, DumpRules::default().read(output, round));
+        }
         let end = json!({"type": "ok", "value": dump.since(&self.last_dump)});
         self.record_operation(node, DUMP, "", Json::Null, &end);
         self.last_dump = dump.clone();
@@ -346,6 +366,10 @@ impl Testbed for Simulated {
     }
 
     async fn inject(&mut self, _fault: &FaultSpec, _writer: usize) -> Result<Injection> {
+        if self.bugs.contains(&Bug::ForgetsOldData) {
+            self.log
+                .retain(|it| it.faults == self.faults || !it.words[1].starts_with("r1s"));
+        }
         self.faults += 1;
         if self.bugs.contains(&Bug::Hangs(self.faults)) {
             let lasted = self.patience();
@@ -367,7 +391,13 @@ impl Testbed for Simulated {
         requests: ScenarioRequests,
     ) -> Result<(Injection, Vec<Response>)> {
         self.is_in_scenario = true;
-        let responses = self.send(writer, requests.compared.into()).await?;
+        let mut responses = Vec::new();
+        for sequence in requests.compared {
+            responses.extend(self.send(writer, vec![sequence]).await?);
+            if self.bugs.contains(&Bug::LosesScenario) {
+                self.log.pop();
+            }
+        }
         self.is_in_scenario = false;
         Ok((self.inject(scenario, writer).await?, responses))
     }
@@ -387,7 +417,9 @@ impl Testbed for Simulated {
     }
 
     async fn clear(&mut self, _node: usize, _keys: (usize, usize)) {
-        self.log.clear();
+        if !self.keeps_data {
+            self.log.clear();
+        }
     }
 
     fn has_queued(&self) -> bool {

@@ -34,8 +34,13 @@ pub(super) trait Testbed {
     /// the responses in order of arrival.
     async fn send(&mut self, node: usize, sequences: Vec<(Owner, Vec<Request>)>) -> Result<Vec<Response>>;
 
-    /// Returns a dump of the node's state, and the dump's size in bytes.
-    async fn dump(&mut self, node: usize, keys: (usize, usize)) -> Result<(Dump, usize), String>;
+    /// Returns a dump of the node's state, and its size in bytes without the `older` keys, which it also has.
+    async fn dump(
+        &mut self,
+        node: usize,
+        keys: (usize, usize),
+        older: Option<(usize, usize)>,
+    ) -> Result<(Dump, usize), String>;
 
     /// Injects a fault, undoes it, and waits for all nodes to become ready.
     async fn inject(&mut self, fault: &FaultSpec, writer: usize) -> Result<Injection>;

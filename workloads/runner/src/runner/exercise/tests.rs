@@ -293,6 +293,38 @@ fn scenario_finds_changed_keys_missed_writes_and_stalls() {
 }
 
 #[test]
+fn writes_of_a_scenario_that_every_replica_loses_prevent_a_pass() {
+    let verdict = run_scenario(2, Quirks::default(), &[Bug::LosesScenario], 1);
+    let is_doubted = verdict.doubts.iter().any(|it| it.contains("may be lost"));
+    assert!(is_doubted, "{verdict:?}");
+}
+
+#[test]
+fn loss_of_the_first_round_is_found_in_a_later_one() {
+    for bugs in [Vec::new(), vec![Bug::ForgetsOldData]] {
+        let mut store = Simulated::new(2, Quirks::default(), bugs.clone());
+        store.keeps_data = true;
+        let verdict = run(store, &[], 1);
+        assert_eq!(verdict.passes(), bugs.is_empty(), "{verdict:?}");
+        assert_eq!(verdict.names("state-differs"), !bugs.is_empty(), "{verdict:?}");
+    }
+}
+
+#[test]
+fn request_that_fails_only_after_another_is_found() {
+    for (seed, _) in seeds(4) {
+        let store = Simulated::new(1, Quirks::default(), vec![Bug::RefusesOverwrites]);
+        let options = Options {
+            sequences: 30,
+            ops: Some(450),
+            ..options(&store)
+        };
+        let verdict = run_with(store, options, &TEMPLATES, seed);
+        assert!(verdict.names("no-recovery at set"), "{verdict:?}");
+    }
+}
+
+#[test]
 fn field_that_other_keys_change_makes_a_scenario_unknown() {
     let quirks = Quirks {
         has_revision: true,
