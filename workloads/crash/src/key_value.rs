@@ -8,6 +8,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
+use super::refusals::name_of;
 use super::workload::{Step, Workload};
 
 /// The keys. Replays of stored findings read these, so they must not change.
@@ -153,12 +154,18 @@ impl Workload for KeyValue {
     fn further_writes(&self, past: Past<'_>) -> Vec<Invocation> {
         let has_worked = |write: &Invocation| {
             let mut acknowledged = past.writes.iter().take(past.acknowledged);
-            acknowledged.any(|it| it.f == write.f)
+            acknowledged.any(|it| name_of(it) == name_of(write))
         };
         let swap = Value::List([9001, 9003].map(Value::Int).into());
+        let creation = Value::List(vec![Value::Nil, Value::Int(9004)]);
+        let transaction = json!({"compare": [], "then": [{"op": "set", "key": "k1", "value": "9005"}]});
         let others = [
             Invocation::new("cas", "later", swap),
             Invocation::new("delete", "k0", Value::Nil),
+            Invocation::new("txn", "", Value::from(transaction)),
+            Invocation::new("cas", "created", creation),
+            // This key is never read, because an append that is retried may take effect twice.
+            Invocation::new("append", "appended", Value::from("9006,")),
         ];
         let sets = [
             Invocation::new("set", "later", Value::Int(9001)),
