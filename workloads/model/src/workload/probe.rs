@@ -29,7 +29,7 @@ pub struct Seen {
     mismatches: bool,
     /// The revision of the last `set`.
     revision: Option<i64>,
-    /// The names under which probes have tried to take a lock.
+    /// The names under which probes have tried to take a lock, or the load has failed to release one.
     pub owners: BTreeSet<Value>,
 }
 

@@ -326,7 +326,7 @@ fn first_fault(conduct: &Conduct) -> Nanos {
 }
 
 /// The audits, each with the time at which it ended.
-fn audits(history: &History) -> impl Iterator<Item = (Nanos, Audit)> {
+pub(super) fn audits(history: &History) -> impl Iterator<Item = (Nanos, Audit)> {
     notes(history).filter_map(|(at, note)| match note {
         Note::Audit(audit) => Some((at, audit)),
         Note::Exercise(Mark::Stuck(stuck)) => Some((at, stored::audit_of(&stuck))),

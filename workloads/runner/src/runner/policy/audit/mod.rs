@@ -310,6 +310,10 @@ impl Auditor {
             if options.workload.is_some() && (request.f, reply) == ("receive", Reply::Served) {
                 self.owing.insert(worker);
             }
+            // Its holder has failed to release the lock, so no connection explains why the audit cannot.
+            if options.workload.is_some() && (request.f, reply) == ("release", Reply::Mismatch) {
+                self.seen.owners.insert(request.value.clone());
+            }
             return;
         };
         let may_have_written =

@@ -379,6 +379,28 @@ fn cas_that_always_mismatches_fails() {
 }
 
 #[test]
+fn lock_that_its_holder_cannot_release_fails() {
+    let stuck = std::cell::OnceCell::new();
+    let audit = audit("lock", &|_, it, age| {
+        let is_release = it
+            .value
+            .as_list()
+            .is_some_and(|it| it[1].as_str() == Some("free"));
+        let is_stuck = age.is_some() && is_release && *stuck.get_or_init(|| it.key.clone()) == it.key;
+        is_stuck.then_some(Outcome::Mismatch { current: None })
+    });
+    let keys = BTreeSet::from_iter(audit.failures.iter().map(|it| it.key.as_ref()));
+    assert_eq!(keys, [stuck.get()].into());
+}
+
+#[test]
+fn keys_that_always_got_a_server_error_are_required() {
+    let audit = audit("kv", &|_, it, _| fail_if(it.key == "k7", "500 corrupt"));
+    let keys = BTreeSet::from_iter(audit.failures.iter().map(|it| it.key.as_deref()));
+    assert_eq!(keys, [Some("k7")].into());
+}
+
+#[test]
 fn replica_that_shows_no_new_write_fails() {
     let audit = audit("register", &|node, it, age| {
         (age.is_some() && node == 1 && it.f == "get").then(|| Outcome::told(Value::Nil))

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use checker::history::{Nanos, Value};
 use ordeal_judge::{Debt, Reply, error_kind};
 use ordeal_model::probe::{Order, Shape};
-use ordeal_model::{Invocation, Outcome, is_rejection, is_reply, reply_status};
+use ordeal_model::{Invocation, Outcome, is_rejection, is_reply, is_unavailable, reply_status};
 
 use crate::runner::policy::sides::Nodes;
 
@@ -233,8 +233,10 @@ impl Traffic {
     }
 
     /// Whether the store rejected some requests with this error from the start, and for good or because a key is absent.
+    /// An error that reports a failure of the node is no rejection.
     pub(super) fn is_by_design(&self, error: &str) -> bool {
         self.is_usual(error)
+            && !is_unavailable(error)
             && (!self.transient.contains(&error_kind(error)) || matches!(reply_status(error), Some((404, _))))
     }
 
