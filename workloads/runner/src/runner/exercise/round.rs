@@ -124,9 +124,14 @@ impl<T: Testbed> Exerciser<T> {
                     // Hold back the last sequence until after the probes. If a probe came last, it could make the store
                     // sync the earlier writes to disk, and so hide a bug in which those writes are not synced.
                     let bulk = Vec::from_iter(due.drain(..due.len().saturating_sub(1)));
-                    self.send(self.writer, bulk).await?;
+                    self.send(self.writer, bulk.clone()).await?;
                     self.confirm_requests(Scope::Keys).await?;
                     self.repeat_suspects(after).await?;
+                    // A store that was still recovering has refused them all, which would leave nothing to compare.
+                    let mut sent = self.ledger.rounds[self.keys.0].sequences.iter().flatten();
+                    if !self.injected.is_empty() && !sent.any(|it| it.after == after && it.is_accepted) {
+                        due.splice(..0, bulk);
+                    }
                 }
                 self.send(self.writer, due).await?;
                 self.send_marker(sequences + after).await?;

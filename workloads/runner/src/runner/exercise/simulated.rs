@@ -67,6 +67,8 @@ pub(super) struct Quirks {
     pub(super) stall: Duration,
     /// The store refuses requests and dumps for this long after a restart.
     pub(super) loading: Duration,
+    /// It then refuses requests, but serves dumps, for this long.
+    pub(super) read_only: Duration,
     /// One request in this many times out, but still takes effect.
     pub(super) timeouts: Option<usize>,
     /// Whether the dump also includes a digest of all values.
@@ -237,6 +239,9 @@ impl Simulated {
         let own = self.state(node, &mut self.log.iter().filter(|it| it.words[1] == words[1]));
         match words[0].as_str() {
             _ if self.now < self.loaded_at => return Err("refused: 500 loading"),
+            _ if self.faults > 0 && self.now < self.loaded_at + self.quirks.read_only => {
+                return Err("refused: 503 recovering");
+            }
             _ if self.bugs.iter().any(is_refused) => return Err("refused: 500 read-only"),
             "append" | "tag" if own.get("value").is_none_or(BTreeMap::is_empty) => {
                 return Err("refused: 404 no such key");

@@ -147,6 +147,25 @@ fn correct_store_passes_however_slow() {
 }
 
 #[test]
+fn round_is_sent_again_if_the_store_was_still_read_only() {
+    for (seed, _) in seeds(16) {
+        let quirks = Quirks {
+            read_only: 5 * SECOND,
+            ..Quirks::default()
+        };
+        let store = Simulated::new(1, quirks, Vec::new());
+        let stop = FaultKind::Stop { target: Target::All }.into();
+        let options = Options {
+            faults: vec![kill(), stop],
+            time_limit: Duration::from_millis(3000),
+            ..options(&store)
+        };
+        let verdict = run_with(store, options, &[TEMPLATES[0], TEMPLATES[4]], seed);
+        assert!(verdict.passes(), "{verdict:?}");
+    }
+}
+
+#[test]
 fn store_that_stays_broken_after_any_fault_is_invalid() {
     for (seed, mut random) in seeds(16) {
         // Depending on `ops`, the search injects one fault or three, and `fault` is the number of the one that breaks
