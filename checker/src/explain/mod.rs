@@ -336,7 +336,7 @@ pub(crate) fn describe_operation<D: Domain>(domain: &D, operation: Operation<'_>
     }
     match domain.call(operation, operation.end() != NEVER) {
         Ok(Some(call)) => phrase(&call, operation.key().as_ref()),
-        _ => format!("{} (no effect)", operation.f()),
+        _ => format!("{} (no effect)", own_terms(operation)),
     }
 }
 

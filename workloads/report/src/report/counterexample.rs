@@ -50,6 +50,8 @@ pub(super) fn operations(found: &Counterexample) -> Vec<ProofOperation> {
     let mut operations: Vec<ProofOperation> = found.operations.iter().map(of).collect();
     // A write whose outcome does not matter is still part of the proof if its place in a cycle or in its process does.
     for operation in &mut operations {
+        // A write that had failed is listed only if a read has seen it.
+        operation.weakened &= !(operation.failed && found.anomaly == Anomaly::FailedWriteVisible);
         operation.weakened &=
             found.anomaly != Anomaly::NoOrder && found.cycle.iter().all(|edge| edge.from != operation.id);
     }
