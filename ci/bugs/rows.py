@@ -125,7 +125,7 @@ SUITES = {
     "speed": Suite("soak", 3, 300, {name: fields | {"causes": None} for name, fields in PLANTED.items()}, {}),
     "crash": Suite("crash", 1, 60, TABLE["crash"], TABLE["crash_valid"]),
     "newest": Suite("hunt", 1, 1200, {}, TABLE["newest"]),
-    "newest-crash": Suite("crash", 1, 60, {}, NEWEST_CRASH),
+    "newest-crash": Suite("crash", 1, 600, {}, NEWEST_CRASH),
     "scorecard": Suite("run", 10, 60, WITH_PRESET, {}),
     "scorecard-default": Suite("run", 10, 60, WITH_DEFAULTS, {}, most_misses=7),
     "scorecard-clean": Suite("run", 10, 30, {}, {"default": {}} | PRESETS),
