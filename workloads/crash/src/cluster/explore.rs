@@ -244,16 +244,18 @@ impl<'a> ClusterExplorer<'a> {
     }
 
     fn work(&self, restarter: &mut Restarter<'_>, number: u32) -> Result<()> {
-        // The time for the whole cluster and for one node. The threads begin at different places in their cycle.
-        let mut spent = [
-            self.plan.timeline.recording.load.startup * (number % 2),
-            Duration::ZERO,
-        ];
+        // The time for the whole cluster and for one node.
+        let mut spent = [Duration::ZERO; 2];
         // Whole clusters need the processors that single nodes leave idle.
         let has_room = self.can_screen || number.is_multiple_of(2);
         while has_room && !self.is_over() {
-            // Trials get half of the time, and all of it once nothing else that a pass requires is left.
-            let prefers_alone = spent[0] > spent[1] && !self.lacks_only_trials();
+            // Trials get half of the threads, or half of the time of a single one. They get all of it once nothing else
+            // that a pass requires is left.
+            let is_screener = match self.plan.jobs {
+                1 => spent[0] > spent[1],
+                _ => !number.is_multiple_of(2),
+            };
+            let prefers_alone = is_screener && !self.lacks_only_trials();
             let mut tasks = [prefers_alone, !prefers_alone]
                 .into_iter()
                 .filter_map(|is_alone| {

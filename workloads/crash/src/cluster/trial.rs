@@ -25,6 +25,9 @@ use crate::on_thread;
 
 /// The fewest writes after the recovery.
 const WRITES: usize = 10;
+/// The rate of a trial's load, unless it needs many writes. The load also runs during every wait, where more requests
+/// would only take the processors from other states.
+const LOW_RATE: usize = 40;
 /// The control of a stall gets this many writes more than the recording had, since a trial goes on after its crash.
 const CONTROL_MARGIN: usize = 500;
 
@@ -150,6 +153,9 @@ impl<'a> Trials<'a> {
     fn settings(&self, state: &ClusterState<'_>, patience: Patience) -> Settings {
         let mut config = self.recorder.setup.config.clone();
         config.keep_going = false;
+        if state.scene.repeated.is_empty() {
+            config.rate = config.rate.min(LOW_RATE.max(state.scene.further_writes) as f64);
+        }
         if state.scene.has_large_values {
             config.system.pad_some_values();
         }
