@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use anyhow::Result;
 use checker::history::Value;
 use ordeal_judge::crash_state::{Observed, Past, Read, Rule};
-use ordeal_model::{DUMP, Invocation, Owner, REQUEST, Sequences, abridged};
+use ordeal_judge::error_kind;
+use ordeal_model::{DUMP, Invocation, Owner, REQUEST, Sequences, System, abridged};
 
-use super::workload::{Step, Workload};
+use super::recording::Load;
+use super::workload::{Lag, Step, Workload};
 
 /// The number of the only round, and how many sets of keys it has. Further sequences use them again.
 pub(super) const ROUND: (usize, usize) = (1, 30);
@@ -18,6 +21,10 @@ const STRETCH: usize = 25;
 pub(super) const TYPICAL_WRITES: usize = 2 * STRETCH;
 /// A request is considered ineffective if it was sent at least this many times and never changed the dump.
 const OFTEN: usize = 10;
+/// A request has stopped working once it has got this many new errors, and nothing else.
+const STOPPED: usize = 3;
+/// How long a store may go on loading its data after it is ready, unless `settle` is longer.
+const LOADING: Duration = Duration::from_secs(5);
 
 pub(super) struct Exercise {
     writes: OnceLock<Vec<Invocation>>,
@@ -121,6 +128,38 @@ impl Workload for Exercise {
             .or_else(|| self.ineffective(past)))
     }
 
+    fn lag(&self, system: &System) -> Option<Lag> {
+        let settle = system.exercise.as_ref()?.settle;
+        Some(Lag {
+            longest: settle.map_or(LOADING, |it| it.0.max(LOADING)),
+            doubt: "the dump still changes after the store is ready. Make [ready] wait until it has loaded its data",
+        })
+    }
+
+    fn stopped_request(&self, load: &Load) -> Option<String> {
+        let restart = load.restarts.last()?;
+        let restart = load.sent.partition_point(|sent| sent < restart);
+        let errors = BTreeMap::from_iter(load.refused.iter().map(|(place, error)| (*place, error)));
+        // For each name, the errors before and after the restart. `None` stands for an accepted request.
+        let mut responses = BTreeMap::<&String, [Vec<Option<&String>>; 2]>::new();
+        for (place, write) in load.writes.iter().enumerate().take(load.acknowledged.len()) {
+            if let Some(name) = self.name(write) {
+                responses.entry(name).or_default()[usize::from(place >= restart)]
+                    .push(errors.get(&place).copied());
+            }
+        }
+        responses.into_iter().find_map(|(name, [before, after])| {
+            let usual = Vec::from_iter(before.iter().flatten().map(|it| error_kind(it)));
+            let is_new = |error: &Option<&String>| error.is_some_and(|it| !usual.contains(&error_kind(it)));
+            let has_stopped = before.contains(&None) && after.len() >= STOPPED && after.iter().all(is_new);
+            let error = after.last().copied().flatten().filter(|_| has_stopped)?;
+            Some(format!(
+                "`{name}` worked at first, but since a restart the store has refused it: {error:.300}. Test it with \
+                 `workloads run --workload exercise`"
+            ))
+        })
+    }
+
     fn own_reads(&self) -> Option<Arc<[&'static str]>> {
         Some(Arc::from([DUMP]))
     }
@@ -198,6 +237,31 @@ mod tests {
                 violation.map(|it| it.request).as_ref().map(Option::as_deref),
                 expected.map(Some),
                 "{recovered}"
+            );
+        }
+    }
+
+    #[test]
+    fn request_that_gets_only_new_errors_since_a_restart_has_stopped() {
+        let (exercise, writes, _) = load(&vec![("set", json!(1)); 6]);
+        let start = std::time::Instant::now();
+        let sent = Vec::from_iter((0..6).map(|it| start + Duration::from_secs(it)));
+        for (refused, has_stopped) in [(&[3, 4, 5][..], true), (&[3, 5], false), (&[1, 3, 4, 5], false)] {
+            let load = Load {
+                writes: writes.clone(),
+                acknowledged: sent.clone(),
+                sent: sent.clone(),
+                restarts: vec![sent[3]],
+                refused: refused
+                    .iter()
+                    .map(|it| (*it, "500 read only".to_owned()))
+                    .collect(),
+                ..Load::default()
+            };
+            assert_eq!(
+                exercise.stopped_request(&load).is_some(),
+                has_stopped,
+                "{refused:?}"
             );
         }
     }

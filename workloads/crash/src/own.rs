@@ -7,8 +7,9 @@ use anyhow::{Result, ensure};
 use checker::program::Generated;
 use ordeal_judge::crash_state::{Observed, OwnRule, Past, Read, Rule};
 use ordeal_model::{Invocation, OwnWorkload, System, invocation_of};
+use ordeal_runner::default_recovery_limit;
 
-use super::workload::{Step, Workload};
+use super::workload::{Lag, Step, Workload};
 
 /// The steps, one letter each: `w` writes, `m` runs maintenance, `r` reopens and `k` kills.
 const SCRIPT: &str = "wwwwwwwmwwwwrwwwwmwwwmwwkwwwmwr";
@@ -104,6 +105,16 @@ impl Workload for Own {
 
     fn doubt(&self, past: Past<'_>, found: &Observed) -> Result<Option<String>> {
         self.rule.doubt(past, found)
+    }
+
+    fn lag(&self, system: &System) -> Option<Lag> {
+        let may_wait = self.workload.command.settle.is_none_or(|it| !it.0.is_zero());
+        (self.workload.has_invariants && may_wait).then(|| Lag {
+            longest: default_recovery_limit(system),
+            doubt: "the final reads change while the store gets no writes, so the workload's rule may hold only after \
+                    background work. Set `settle` in its [workload] table and use the default load of `crash`, or test \
+                    it with `workloads run`",
+        })
     }
 
     fn own_reads(&self) -> Option<Arc<[&'static str]>> {

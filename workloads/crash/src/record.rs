@@ -544,6 +544,9 @@ impl Recorder<'_, '_> {
             .barrier
             .during(|| (self.store.write(write), Instant::now()));
         if let (Some(_), Outcome::Ok { value, .. }) = (&self.store.exerciser, &mut outcome) {
+            let refusal = self.store.refusal.lock().take();
+            let place = self.load.writes.len();
+            self.load.refused.extend(refusal.map(|error| (place, error)));
             *value = Some(self.dump()?);
         }
         Ok((outcome, sent..at))

@@ -46,6 +46,8 @@ pub(super) struct Load {
     pub(super) acknowledged: Vec<Instant>,
     /// What each acknowledged write returned.
     pub(super) results: Vec<Value>,
+    /// The requests of `[exercise]` that were refused, by their places in `writes`, with their errors.
+    pub(super) refused: Vec<(usize, String)>,
     /// The ranges of `writes` that were concurrent.
     pub(super) batches: Vec<Range<usize>>,
     /// The pieces of a command's standard output.

@@ -28,6 +28,9 @@ pub(super) const CLIENTS: usize = 4;
 /// The longest that a client waits for its cue. The store may never sync.
 const CUE_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The time between two reads of a store that may be doing background work.
+const WATCH_PAUSE: Duration = Duration::from_millis(200);
+
 /// The outcome of a request of `[exercise]` that the store refuses.
 pub(super) const REFUSED: Outcome = Outcome::Ok {
     value: None,
@@ -45,6 +48,8 @@ pub(super) struct Store<'a> {
     pub(super) exerciser: Option<(Exerciser, u64)>,
     /// The operator actions that the load includes.
     pub(super) actions: &'a [String],
+    /// The error of the last request of `[exercise]` that was refused.
+    pub(super) refusal: parking_lot::Mutex<Option<String>>,
     /// The member that gets the next request.
     place: usize,
     /// The failed attempts since this was last reset.
@@ -80,6 +85,7 @@ impl<'a> Store<'a> {
             workload,
             exerciser: None,
             actions: &[],
+            refusal: parking_lot::Mutex::default(),
             runtime,
             place: 0,
             failures: 0,
@@ -190,6 +196,32 @@ impl<'a> Store<'a> {
         self.cluster.kill()?;
         self.cluster.discard_lab()?;
         Ok(is_refused && is_running)
+    }
+
+    /// Whether the results of the reads change within `wait` of a start on `state`, although the store gets no write.
+    /// The change may come before the first read, so a result also counts if it `is_repaired`.
+    pub(super) fn changes_by_itself(
+        &mut self,
+        state: &CrashState<'_>,
+        wait: Duration,
+        is_repaired: impl Fn(&Observed) -> Result<bool>,
+    ) -> Result<bool> {
+        let reads = self.workload.reads(state.past)?;
+        let watch = |store: &mut Self| {
+            let Ok(first) = store.open(&reads, state.generous_limit()) else {
+                return Ok(false);
+            };
+            let deadline = Instant::now() + wait;
+            let mut has_changed = is_repaired(&first)?;
+            while !has_changed && Instant::now() < deadline {
+                std::thread::sleep(WATCH_PAUSE);
+                has_changed = store
+                    .open(&reads, state.generous_limit())
+                    .is_ok_and(|it| it != first);
+            }
+            Ok(has_changed)
+        };
+        self.recording(state, Boot::Restart, watch)?.0
     }
 
     /// Starts the store on `state` and returns its calls until it has been read. `None` if it does not open.
@@ -344,7 +376,10 @@ impl<'a> Store<'a> {
             (Some((exerciser, _)), Some(text)) => {
                 match exerciser.send(client, member.client, &operation.key, text).await {
                     // A refused request may have changed the state too.
-                    Outcome::Fail { .. } => REFUSED,
+                    Outcome::Fail { error } => {
+                        *self.refusal.lock() = Some(error);
+                        REFUSED
+                    }
                     outcome => outcome,
                 }
             }

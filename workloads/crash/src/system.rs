@@ -11,7 +11,7 @@ use nemesis::backend::lab::{LabHandle, MAX_NODES, Net};
 use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::{Binary, Boot, Exerciser, LabSpec, Restartable, StartPlan};
-use ordeal_judge::crash_state::{Past, Read, Recovery, Rule, Seen, Violation};
+use ordeal_judge::crash_state::{Observed, Past, Read, Recovery, Rule, Seen, Violation};
 use ordeal_model::{
     AnyWorkload, DriverKind, Durability, EXERCISE, OwnWorkload, PADDING, RunDir, System, SystemFiles,
 };
@@ -58,6 +58,8 @@ pub(super) struct SystemSubject {
     /// How the store is started, except to confirm a failure.
     start: OnceLock<Boot>,
     hangs: AtomicBool,
+    /// The doubt, if the store changes by itself in the first state that breaks the rule.
+    lag: OnceLock<Option<&'static str>>,
     /// The disks before the store's first start.
     empty: OnceLock<Vec<Image>>,
     room: Mutex<Room>,
@@ -255,10 +257,15 @@ impl SystemSubject {
             distinct: Mutex::default(),
             start: OnceLock::new(),
             hangs: AtomicBool::new(false),
+            lag: OnceLock::new(),
             empty: OnceLock::new(),
             room: Mutex::default(),
             doubt: Mutex::default(),
         })
+    }
+
+    fn is_lagging(&self) -> bool {
+        self.lag.get().is_some_and(Option::is_some)
     }
 
     pub(super) fn binary(&self) -> &Binary {
@@ -372,7 +379,10 @@ impl Subject for SystemSubject {
     }
 
     fn doubt(&self, _: Place<'_>, _: &Timeline<'_>, _: bool) -> Result<Option<String>> {
-        Ok(self.doubt.lock().clone())
+        Ok(match self.lag.get() {
+            Some(Some(doubt)) => Some((*doubt).to_owned()),
+            _ => self.doubt.lock().clone(),
+        })
     }
 
     fn rule(&self) -> Rule<'_> {
@@ -456,6 +466,25 @@ impl StoreTester<'_> {
         Ok(room.is_full(writes))
     }
 
+    /// Whether background work may explain why what was `found` in `state` breaks the rule.
+    fn is_lagging(&mut self, state: &CrashState<'_>, found: &Observed) -> Result<bool> {
+        let subject = self.subject;
+        if let Some(lag) = subject
+            .workload
+            .lag(&subject.system)
+            .filter(|_| subject.lag.get().is_none())
+        {
+            let promise = subject
+                .workload
+                .promise(state.past, subject.system.defaults.durability);
+            let is_wrong = promise.objection(found)?.is_some();
+            let is_repaired = |again: &Observed| Ok(is_wrong && promise.objection(again)?.is_none());
+            let changes = self.store.changes_by_itself(state, lag.longest, is_repaired)?;
+            subject.lag.get_or_init(|| changes.then_some(lag.doubt));
+        }
+        Ok(subject.is_lagging())
+    }
+
     /// Whether forking gives the same recovery from `state` as a fresh process.
     fn forks_faithfully(&mut self, state: &CrashState<'_>) -> Result<bool> {
         let (fresh, reads) = (
@@ -468,11 +497,16 @@ impl StoreTester<'_> {
     /// How the store differs on a copy of `state` from what it was on the original.
     fn difference(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<String>> {
         Ok(match &self.recover(state, attempt)?.first {
-            Ok(found) => (self
-                .subject
-                .workload
-                .promise(state.past, Durability::Acknowledged))
-            .objection(found)?,
+            Ok(found) => {
+                let promise = self
+                    .subject
+                    .workload
+                    .promise(state.past, Durability::Acknowledged);
+                match promise.objection(found)? {
+                    Some(_) if attempt == Attempt::Fresh && self.is_lagging(state, found)? => None,
+                    objection => objection,
+                }
+            }
             // A new store may need `after_start` or `args.bootstrap`, which a copy does not get.
             Err(_) if state.past.writes.is_empty() => None,
             Err(unusable) => Some(format!("the store does not open: {}", unusable.why)),
@@ -565,7 +599,8 @@ impl Tester for StoreTester<'_> {
             && let Some(state) = states.iter().max_by_key(|state| state.past.acknowledged)
             && let Ok(found) = &self.recover(state, Attempt::Cached)?.first
         {
-            *subject.doubt.lock() = subject.workload.doubt(state.past, found)?;
+            let doubt = subject.workload.doubt(state.past, found)?;
+            *subject.doubt.lock() = doubt.or_else(|| subject.workload.stopped_request(load));
         }
         subject.start.get_or_init(|| {
             let mut ends = states.iter().rev().take(2);
@@ -586,8 +621,20 @@ impl Tester for StoreTester<'_> {
         if self.subject.skips_creation() && state.past.acknowledged == 0 && !self.subject.is_replay {
             return Ok(None);
         }
-        let seen = Seen::Recovery(self.recover(state, attempt)?);
-        (workload.promise(state.past, system.defaults.durability)).check(seen)
+        if self.subject.is_lagging() {
+            return Ok(None);
+        }
+        let recovery = self.recover(state, attempt)?;
+        let promise = workload.promise(state.past, system.defaults.durability);
+        let violation = promise.check(Seen::Recovery(recovery.clone()))?;
+        if violation.is_some()
+            && attempt == Attempt::Fresh
+            && let (Ok(found), Ok(_), None) = (&recovery.first, &recovery.again, &recovery.assertion)
+            && self.is_lagging(state, found)?
+        {
+            return Ok(None);
+        }
+        Ok(violation)
     }
 
     fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {

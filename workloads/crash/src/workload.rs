@@ -1,10 +1,13 @@
 //! What an exploration needs from a workload: a load, and the reads that show what a store recovered.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use ordeal_judge::crash_state::{Observed, Past, Promise, Read, Rule};
-use ordeal_model::{Durability, Invocation};
+use ordeal_model::{Durability, Invocation, System};
+
+use super::recording::Load;
 
 /// One step of the recorded load. One client performs them in order.
 #[derive(Debug, Clone)]
@@ -19,6 +22,12 @@ pub(super) enum Step {
     Reopen,
     /// The store is killed and started again.
     Kill,
+}
+
+/// How long a store that breaks the rule is watched, and what to tell the user if it changes by itself in that time.
+pub(super) struct Lag {
+    pub(super) longest: Duration,
+    pub(super) doubt: &'static str,
 }
 
 /// The load of a single store.
@@ -64,6 +73,16 @@ pub(super) trait Workload: Send + Sync {
     /// Why the checks may be unable to fail, given that they accept what an intact store held after `past`.
     fn doubt(&self, _past: Past<'_>, _found: &Observed) -> Result<Option<String>> {
         Ok(None)
+    }
+
+    /// Set if its rule may hold only some time after the store is ready.
+    fn lag(&self, _system: &System) -> Option<Lag> {
+        None
+    }
+
+    /// Describes a kind of request that the store has stopped taking during `load`.
+    fn stopped_request(&self, _load: &Load) -> Option<String> {
+        None
     }
 
     /// The read-only functions, if the operations are a user's own.

@@ -18,6 +18,16 @@ fn template(dir: &Path, name: &str, old: &str, new: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs redis and FUSE"]
+fn crash_does_not_accuse_workers_that_have_yet_to_run_a_job() {
+    let dir = folder();
+    let system = template(dir.path(), "jobs", "rate = 30", "rate = 45");
+    let line = format!("crash {system} --scenario none --writes 40 --budget 20s");
+    let (code, out, errors) = said(&workloads(dir.path()).args(line.split(' ')).output().unwrap());
+    assert!(code == Some(2) && out.contains("Set `settle`"), "{out}{errors}");
+}
+
+#[test]
 #[ignore = "needs redis"]
 fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
     let dir = folder();

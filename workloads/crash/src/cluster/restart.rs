@@ -7,6 +7,7 @@ use nemesis::backend::lab::LabHandle;
 use nemesis::disk::Image;
 use ordeal_cluster::{Boot, Exerciser, Restartable};
 use ordeal_judge::crash_state::{Failure, Violation};
+use ordeal_model::{Doubt, DoubtKind, Outcome, Owner, abridged};
 use ordeal_runner::{Settings, exerciser};
 use tokio::runtime::Runtime;
 
@@ -124,10 +125,58 @@ impl<'a> Restarter<'a> {
                 tried.violation = self.exit_of(node);
                 return Ok(tried);
             }
-            if tried.violation.is_none() || began.elapsed() > limit + sequences::settle(self.config) {
+            if tried.violation.is_none() {
+                let doubt = expected.iter().find_map(|it| self.refusal(it, present, limit));
+                tried.judged.assessment.add_doubts(doubt);
+                return Ok(tried);
+            }
+            if began.elapsed() > limit + sequences::settle(self.config) {
                 return Ok(tried);
             }
             std::thread::sleep((began.elapsed() / 8).clamp(POLL, POLL * 10));
+        }
+    }
+
+    /// Repeats an accepted sequence, each time on new keys, until the store accepts it again. Returns a doubt if it has
+    /// not done so within `limit`.
+    fn refusal(
+        &self,
+        sequence: &sequences::ExpectedDump,
+        present: &[usize],
+        limit: Duration,
+    ) -> Option<Doubt> {
+        let (exerciser, began) = (self.exerciser.as_ref()?, Instant::now());
+        let mut members = Vec::from_iter(&self.cluster.members);
+        members.retain(|it| present.iter().any(|node| it.id == name(*node)));
+        let send = |prefix: &str, text: &str| {
+            let mut errors = Vec::new();
+            for member in &members {
+                match self
+                    .runtime
+                    .block_on(exerciser.send(&self.cluster.client, member.client, prefix, text))
+                {
+                    Outcome::Fail { error } | Outcome::Info { error } => {
+                        errors.push(format!("{}: {error:.200}", member.id))
+                    }
+                    _ => return Ok(()),
+                }
+            }
+            Err(format!("`{}` at {}", abridged(text), errors.join("; ")))
+        };
+        let mut owner = Owner::of(&sequence.prefix)?;
+        loop {
+            owner.sequence += 1;
+            let why = sequence
+                .texts()
+                .try_for_each(|text| send(&owner.prefix(), text))
+                .err()?;
+            if began.elapsed() > limit {
+                return Some(DoubtKind::Unrecovered.because(format!(
+                    "the store keeps refusing a sequence that it had accepted: {why}. It may be full; test it with \
+                     `workloads run --workload exercise`"
+                )));
+            }
+            std::thread::sleep((began.elapsed() / 4).max(POLL));
         }
     }
 

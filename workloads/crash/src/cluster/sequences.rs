@@ -180,17 +180,18 @@ pub(super) fn expected_dumps(history: &[u8]) -> Result<Vec<ExpectedDump>> {
 }
 
 impl ExpectedDump {
+    /// The requests of its sequence.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+        let requests = self.requests.as_list().unwrap_or_default();
+        requests.iter().filter_map(Value::as_str)
+    }
+
     /// This expectation, beside the dump that `node` has returned.
     pub(super) fn seen(&self, found: &Value, node: &str) -> Failure {
-        let requests = self.requests.as_list().unwrap_or_default();
         Failure::Sequence {
             node: node.to_owned(),
             prefix: self.prefix.clone(),
-            requests: requests
-                .iter()
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect(),
+            requests: self.texts().map(str::to_owned).collect(),
             expected: self.dump.to_json(),
             found: found.to_json(),
         }

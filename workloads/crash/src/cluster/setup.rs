@@ -116,8 +116,12 @@ impl Setup {
             Some(name) => AnyWorkload::own(name).resolved(system) == AnyWorkload::Exercise,
             None => !has_keys && system.exercise.is_some(),
         };
-        // The load of a single store has no other built-in workload.
-        let needs_trials = named.as_ref().map_or(!has_keys && !is_exercise, is_built_in);
+        let settle = named
+            .as_ref()
+            .and_then(|it| system.workloads.get(it)?.command(system).settle);
+        // The load of a single store has no other built-in workload, and does not wait for background work.
+        let needs_trials = named.as_ref().map_or(!has_keys && !is_exercise, is_built_in)
+            || settle.is_some_and(|it| !it.0.is_zero());
         // By default, `exercise` tests each request of a single node.
         let is_chosen =
             named.is_some() && (args.nodes.is_some() || args.scenario.is_some() || saved.is_some());
@@ -171,7 +175,7 @@ impl Setup {
         let mut config = Settings::for_system(system.clone(), &spec)?;
         favour_writes(&mut config)?;
         Ok(Some(config)
-            .filter(|it| nodes == 1 || it.has_replicas())
+            .filter(|it| nodes == 1 || it.has_replicas() || it.own.is_some())
             .ok_or("the system has no replicas"))
     }
 
@@ -191,7 +195,7 @@ impl Setup {
     }
 
     fn add_built_in(&mut self) -> Result<()> {
-        let has_peers = self.config.nodes > 1;
+        let has_peers = self.config.nodes > 1 && self.config.has_replicas();
         if has_peers && self.config.promises_failover() {
             self.add(
                 if self.config.knows_leader() {
@@ -229,6 +233,13 @@ impl Setup {
             let spared = script.steps.iter_mut().flat_map(|it| &mut it.options.not_at);
             (spared.filter(|it| **it == Target::Leader))
                 .for_each(|it| *it = Target::Named(vec![super::name(0)]));
+        }
+        if !self.config.has_replicas() {
+            // Any one node might be a worker without files.
+            let targets = script.steps.iter_mut().filter_map(|it| it.verb.target_mut());
+            targets
+                .filter(|it| **it == Target::One)
+                .for_each(|it| *it = Target::All);
         }
         if let Some(action) = action {
             script.name = format!("action {}", action.action().unwrap_or_default());

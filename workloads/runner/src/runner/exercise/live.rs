@@ -128,6 +128,15 @@ impl Testbed for LiveTestbed<'_> {
         Note::Exercise(mark.clone()).record(&self.workers.recorder, EXERCISE)
     }
 
+    async fn await_leader(&mut self) -> Result<()> {
+        let deadline = Instant::now() + self.patience();
+        let is_expected = self.config.system.clients == Clients::All && self.config.knows_leader();
+        while is_expected && self.leader().await?.is_none() && Instant::now() < deadline {
+            self.sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    }
+
     async fn leader(&mut self) -> Result<Option<usize>> {
         if self.config.system.clients != Clients::All || !self.config.knows_leader() {
             return Ok(None);
@@ -206,7 +215,7 @@ impl Testbed for LiveTestbed<'_> {
         &mut self,
         node: usize,
         keys: (usize, usize),
-        older: Option<(usize, usize)>,
+        older: &[(usize, usize)],
     ) -> Result<(Dump, usize), String> {
         let (recorder, member) = (&self.workers.recorder, &self.cluster.serving()[node]);
         let invocation = Invocation::new(DUMP, round_prefix(keys.0), Value::Nil);
@@ -214,8 +223,10 @@ impl Testbed for LiveTestbed<'_> {
         let dump_of = |keys| self.exerciser.dump(&self.workers.client, member, keys);
         let whole = async {
             let (mut dump, size) = dump_of(keys).await?;
-            if let Some(older) = older.filter(|it| !dump.has_round(it.0)) {
-                dump.add_round(older.0, dump_of(older).await?.0);
+            for older in older {
+                if !dump.has_round(older.0) {
+                    dump.add_round(older.0, dump_of(*older).await?.0);
+                }
             }
             Ok::<_, String>((dump, size))
         };

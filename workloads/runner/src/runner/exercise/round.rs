@@ -19,6 +19,8 @@ use crate::runner::driver::rounds::Injection;
 const POLL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 /// The least time for which a dump must keep changing before it counts as unstable.
 const CHANGING: Duration = Duration::from_secs(3);
+/// The most earlier rounds whose keys a round compares, if its dump lacks them.
+const OLDER_ROUNDS: usize = 4;
 
 pub(super) struct Exerciser<T> {
     pub(super) testbed: T,
@@ -40,8 +42,10 @@ pub(super) struct Exerciser<T> {
     pub(super) injected: Vec<FaultSpec>,
     /// Identifies the keys of the current round: the round's number, and how many sequences and markers it has.
     pub(super) keys: (usize, usize),
-    /// The keys of the first search round, unless they are cleared. Later rounds compare them too.
-    first_keys: Option<(usize, usize)>,
+    /// The keys of the search rounds so far, unless they are cleared.
+    kept: Vec<(usize, usize)>,
+    /// Those of them that the current round compares too.
+    older: Vec<(usize, usize)>,
     /// How many probes this round has sent. Their keys are numbered after those of the markers.
     pub(super) probes: usize,
     /// Whether the deadline has ended the search.
@@ -75,7 +79,8 @@ impl<T: Testbed> Exerciser<T> {
             writer: 0,
             injected: Vec::new(),
             keys: (0, 0),
-            first_keys: None,
+            kept: Vec::new(),
+            older: Vec::new(),
             probes: 0,
             is_late: false,
             applies_late: false,
@@ -92,8 +97,13 @@ impl<T: Testbed> Exerciser<T> {
         let (sequences, is_search) = (round.sequences.len(), round.purpose == Purpose::Search);
         self.keys = (self.ledger.rounds.len(), sequences + round.faults.len() + 1);
         self.probes = 0;
+        self.older.clear();
         if is_search && !self.options.clears {
-            self.first_keys.get_or_insert(self.keys);
+            // The sample is spread evenly, and shifts from round to round.
+            let step = self.kept.len().div_ceil(OLDER_ROUNDS).max(1);
+            self.older
+                .extend(self.kept.iter().skip(self.keys.0 % step).step_by(step));
+            self.kept.push(self.keys);
         }
         self.mark(&Mark::Round {
             purpose: round.purpose,
@@ -225,9 +235,7 @@ impl<T: Testbed> Exerciser<T> {
     /// Returns a change since the node's last dump.
     async fn dump(&mut self, node: usize) -> Result<Option<Change>, String> {
         let dump;
-        let is_search = self.ledger.rounds[self.keys.0].purpose == Purpose::Search;
-        let older = self.first_keys.filter(|it| is_search && it.0 < self.keys.0);
-        (dump, self.dump_size) = self.testbed.dump(node, self.keys, older).await?;
+        (dump, self.dump_size) = self.testbed.dump(node, self.keys, &self.older).await?;
         Ok(self.ledger.dump(&self.options.nodes[node], dump))
     }
 

@@ -179,7 +179,7 @@ impl<T: Testbed> Exerciser<T> {
     /// is only a doubt.
     async fn compare_copies(&mut self, copies: &[Copies]) -> Result<()> {
         let keys = (self.keys.0, self.keys.1 + self.probes);
-        let dumped = self.testbed.dump(self.writer, keys, None).await;
+        let dumped = self.testbed.dump(self.writer, keys, &[]).await;
         let (dump, _) = dumped.map_err(|error| anyhow!("a dump fails: {error:.300}"))?;
         if let Some(change) = odd_copy(&dump, copies) {
             let Change { path, from, to } = &change;

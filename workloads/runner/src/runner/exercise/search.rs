@@ -18,6 +18,7 @@ impl<T: Testbed> Exerciser<T> {
         if self.options.is_stall_control {
             script.rounds.iter_mut().for_each(Round::remove_faults);
         }
+        self.testbed.await_leader().await?;
         self.play(&control(Vec::new()), Duration::ZERO).await?;
         self.marker = script.marker;
         for round in &script.rounds {
@@ -32,6 +33,7 @@ impl<T: Testbed> Exerciser<T> {
     /// Plays random rounds, cycling through the faults with one round for each. Ends with a round without faults, which
     /// shows that the store still works after the last fault. A scenario has only one round, since it repeats itself.
     pub(super) async fn search(&mut self, generator: &mut Sequences) -> Result<()> {
+        self.testbed.await_leader().await?;
         self.play(&control(Vec::new()), Duration::ZERO).await?;
         let count = if generator.are_separate() {
             self.options.sequences

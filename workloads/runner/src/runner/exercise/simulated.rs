@@ -333,7 +333,7 @@ impl Testbed for Simulated {
         &mut self,
         node: usize,
         keys: (usize, usize),
-        older: Option<(usize, usize)>,
+        older: &[(usize, usize)],
     ) -> Result<(Dump, usize), String> {
         let is_unreadable = |bug: &Bug| matches!(*bug, Bug::Unreadable(fault) if self.faults >= fault);
         if self.now < self.loaded_at || node + 1 == self.nodes && self.bugs.iter().any(is_unreadable) {
@@ -361,8 +361,8 @@ impl Testbed for Simulated {
             position: json!(1),
             ..DumpRules::default().read(output.clone(), keys.0)
         };
-        if let Some((round, _)) = older.filter(|_| self.keeps_data) {
-            dump.add_round(round, DumpRules::default().read(output, round));
+        for (round, _) in older.iter().filter(|_| self.keeps_data) {
+            dump.add_round(*round, DumpRules::default().read(output.clone(), *round));
         }
         let end = json!({"type": "ok", "value": dump.since(&self.last_dump)});
         self.record_operation(node, DUMP, "", Json::Null, &end);

@@ -27,6 +27,11 @@ pub(super) trait Testbed {
     /// Records `mark`, a step of the workload such as the start of a round, in the history. Returns its timestamp.
     fn mark(&mut self, mark: &Mark) -> Nanos;
 
+    /// Waits for the first election, if the system reports its leader. Nodes may be ready before that.
+    async fn await_leader(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     /// The node that should get the requests, if the system reports one.
     async fn leader(&mut self) -> Result<Option<usize>>;
 
@@ -39,7 +44,7 @@ pub(super) trait Testbed {
         &mut self,
         node: usize,
         keys: (usize, usize),
-        older: Option<(usize, usize)>,
+        older: &[(usize, usize)],
     ) -> Result<(Dump, usize), String>;
 
     /// Injects a fault, undoes it, and waits for all nodes to become ready.
