@@ -156,7 +156,7 @@ impl<'a> Restarter<'a> {
                     .block_on(exerciser.send(&self.cluster.client, member.client, prefix, text))
                 {
                     Outcome::Fail { error } | Outcome::Info { error } => {
-                        errors.push(format!("{}: {error:.200}", member.id))
+                        errors.push(format!("{}: {error:.200}", member.id));
                     }
                     _ => return Ok(()),
                 }

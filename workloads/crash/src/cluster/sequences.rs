@@ -117,7 +117,8 @@ fn await_markers(player: &Player<'_>, sequences: &[(String, Sent)], limit: Durat
     for (prefix, sent) in accepted {
         let round = Owner::of(prefix).map_or(0, |it| it.round);
         let marker = Owner { round, sequence: 1 }.prefix();
-        let blank = player.dumps(&marker)?;
+        // A node may still be starting, if the last situation ended early.
+        let blank = until(Instant::now() + limit, || player.dumps(&marker), |_| true)?;
         for request in &sent.requests {
             is_accepted |= player.is_accepted(&Invocation::new(REQUEST, marker.as_str(), request.clone()));
         }

@@ -194,9 +194,34 @@ impl Setup {
                 .any(|it| it == "torn-write" || it == "power-failure")
     }
 
+    /// Whether `node` is the only one with one of its roles, so that the store may not serve without it.
+    fn is_indispensable(&self, node: usize) -> bool {
+        let deployment = &self.config.system.deployment;
+        deployment.roles_at(node).any(|role| {
+            let has_it = |other: &usize| deployment.roles_at(*other).any(|it| std::ptr::eq(it, role));
+            (0..self.config.nodes).filter(has_it).count() == 1
+        })
+    }
+
+    /// The nodes that stay up in the situations of a store without `[leader]`. n1 may be its leader.
+    fn spared_nodes(&self) -> Vec<usize> {
+        (0..self.config.nodes)
+            .filter(|it| *it == 0 || self.is_indispensable(*it))
+            .collect()
+    }
+
+    /// Whether the store can serve while one of its servers is away.
+    fn has_peers(&self) -> bool {
+        let config = &self.config;
+        config.nodes > 1
+            && config.has_replicas()
+            && (config.knows_leader() || self.spared_nodes().len() < config.nodes)
+    }
+
     fn add_built_in(&mut self) -> Result<()> {
-        let has_peers = self.config.nodes > 1 && self.config.has_replicas();
-        if has_peers && self.config.promises_failover() {
+        let has_peers = self.has_peers();
+        let can_spare_one = self.config.knows_leader() || !self.is_indispensable(0);
+        if has_peers && can_spare_one && self.config.promises_failover() {
             self.add(
                 if self.config.knows_leader() {
                     "election"
@@ -231,10 +256,10 @@ impl Setup {
         let mut script = script.map_err(|(_, why)| anyhow!("the situation {name}: {why}"))?;
         if !self.config.knows_leader() {
             let spared = script.steps.iter_mut().flat_map(|it| &mut it.options.not_at);
-            (spared.filter(|it| **it == Target::Leader))
-                .for_each(|it| *it = Target::Named(vec![super::name(0)]));
+            let nodes = Target::Named(self.spared_nodes().into_iter().map(super::name).collect());
+            (spared.filter(|it| **it == Target::Leader)).for_each(|it| *it = nodes.clone());
         }
-        if !self.config.has_replicas() {
+        if !self.has_peers() {
             // Any one node might be a worker without files.
             let targets = script.steps.iter_mut().filter_map(|it| it.verb.target_mut());
             targets
