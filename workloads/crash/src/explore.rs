@@ -24,6 +24,8 @@ use super::sites::RECOVERY;
 use super::subject::{Attempt, Profile, Tester};
 use super::timeline::{Disks, Loss, Timeline};
 
+/// A pass needs this many distinct states, unless every state was checked.
+pub(super) const FEWEST_STATES: usize = 20;
 /// A failure may be reduced for at least this long after the budget has ended.
 pub(super) const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 /// The lines of each node's log that a finding keeps.

@@ -13,7 +13,7 @@ use ordeal_judge::crash_state::{Symptom, Violation};
 use serde::{Deserialize, Serialize};
 
 use super::cause::LostFile;
-use super::explore::{Explored, Plan};
+use super::explore::{Explored, FEWEST_STATES, Plan};
 use super::findings::{FailureGroup, RunFinding, TRIAL};
 use super::names::pattern;
 use super::rounds::COUNTLESS;
@@ -30,8 +30,6 @@ const ARGUMENTS: &str = "arguments.list";
 /// The limit of what an exploration shows about the fault that a finding needs.
 const ONE_LOAD: &str =
     "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
-/// A pass needs this many distinct states, unless every state was checked.
-const FEWEST_STATES: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -18,7 +18,7 @@ use super::record::ClusterRecord;
 use super::restart::{Opening, Restarter};
 use super::state::{ClusterState, Patience};
 use super::trial::Tried;
-use crate::explore::{Explored, Plan, covers};
+use crate::explore::{Explored, FEWEST_STATES, Plan, covers};
 use crate::findings::RunFinding;
 use crate::join;
 use crate::rounds::Round;
@@ -462,9 +462,10 @@ impl<'a> ClusterExplorer<'a> {
             progress.explored.checked >= enough
                 && self.unchecked(&progress.explored, &progress.done).is_empty()
         };
+        let has_too_few = self.plan.enough.is_none() && progress.explored.checked < FEWEST_STATES as u64;
         let may_go_on = !has_finding
             && Instant::now() < self.plan.required_until
-            && !self.unchecked(&progress.explored, &progress.done).is_empty();
+            && (has_too_few || !self.unchecked(&progress.explored, &progress.done).is_empty());
         Instant::now() > self.deadline(&progress) && !may_go_on
             || self.plan.interrupted.load(Relaxed)
             || self.plan.enough.is_some_and(has_enough)
