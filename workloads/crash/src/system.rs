@@ -469,6 +469,10 @@ impl StoreTester<'_> {
     /// Whether background work may explain why what was `found` in `state` breaks the rule.
     fn is_lagging(&mut self, state: &CrashState<'_>, found: &Observed) -> Result<bool> {
         let subject = self.subject;
+        // A replay does not ask for the doubt, so it would take a lag for a fix.
+        if subject.is_replay {
+            return Ok(false);
+        }
         if let Some(lag) = subject
             .workload
             .lag(&subject.system)
