@@ -137,11 +137,12 @@ pub trait Backend: Send {
         Vec::new()
     }
 
-    /// Replaces the faults of the node's disk. An empty list heals it.
+    /// Replaces the faults of the node's disk. An empty list heals it. There is no probe if the node
+    /// stores nothing by design, so that the other targets decide whether the fault took effect.
     ///
     /// # Errors
     /// If the backend has no simulated disk.
-    fn set_disk(&mut self, node: &NodeId, _faults: &[DiskFault]) -> Result<Probe, BackendError> {
+    fn set_disk(&mut self, node: &NodeId, _faults: &[DiskFault]) -> Result<Option<Probe>, BackendError> {
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
@@ -150,7 +151,7 @@ pub trait Backend: Send {
     ///
     /// # Errors
     /// If the backend has no simulated disk.
-    fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
+    fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Option<Probe>, BackendError> {
         self.set_disk(node, &[faults, &[crate::fault::effect::HELD_FSYNC]].concat())
     }
 

@@ -140,7 +140,7 @@ impl Nemesis {
         for (node, fault) in &effect.disks {
             if let DiskFault::BitFlip { .. } = fault {
                 self.damaged.insert(node.clone());
-                seen.push(self.backend.set_disk(node, &[*fault])?);
+                seen.extend(self.backend.set_disk(node, &[*fault])?);
             }
         }
         match fault {

@@ -174,10 +174,10 @@ impl Nemesis {
         }
         if self.disks.get(node).unwrap_or(&DiskState::default()) != &disk {
             if disk.holds_fsyncs {
-                seen.push(self.backend.hold_fsyncs(node, &disk.faults)?);
+                seen.extend(self.backend.hold_fsyncs(node, &disk.faults)?);
                 self.stalled.insert(node.clone());
             } else {
-                seen.push(self.backend.set_disk(node, &disk.faults)?);
+                seen.extend(self.backend.set_disk(node, &disk.faults)?);
                 if disk.may_end_its_node() {
                     self.stalled.remove(node);
                 }

@@ -545,6 +545,10 @@ fn disk(lab: &Lab, folder: &Path) {
     let unused = nemesis.inject(&unused, None).expect("fills it");
     assert!(!unused.bit, "nobody would notice: {unused:?}");
     assert!(nemesis.undo(unused.id).expect("makes room").healed);
+    let everywhere = parse_fault(r#"{"fault":"disk","target":"all","disk":{"kind":"full"}}"#);
+    let everywhere = nemesis.inject(&everywhere, None).expect("fills them");
+    assert!(everywhere.bit, "the node with data notices: {everywhere:?}");
+    assert!(nemesis.undo(everywhere.id).expect("makes room").healed);
 
     for node in lab.nodes() {
         assert_eq!(ask_at(lab, node, "append something").expect("answers"), "ok");

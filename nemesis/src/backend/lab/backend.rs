@@ -91,7 +91,8 @@ impl LabBackend {
     fn is_stateless(&self, machine: &Machine) -> bool {
         let has_data = |other: &Machine| other.with_disk(Disk::is_empty) != Some(true);
         let mut all = self.lab.nodes().iter();
-        !machine.names_its_data() && all.any(|other| self.lab.machine(other).is_ok_and(|it| has_data(it)))
+        let is_stored_elsewhere = all.any(|other| self.lab.machine(other).is_ok_and(|it| has_data(it)));
+        !machine.names_its_data() && !has_data(machine) && is_stored_elsewhere
     }
 
     fn change_disk(
@@ -99,21 +100,22 @@ impl LabBackend {
         node: &NodeId,
         faults: &[DiskFault],
         holds_fsyncs: bool,
-    ) -> Result<Probe, BackendError> {
+    ) -> Result<Option<Probe>, BackendError> {
         let machine = self.lab.machine(node)?;
+        let is_faulty = holds_fsyncs || !faults.is_empty();
         // Held fsyncs and full disks are injected into all nodes at once, which may include stateless ones.
         let is_for_all = faults.iter().all(|it| *it == DiskFault::Full);
-        let needs_data = (holds_fsyncs || !faults.is_empty()) && !(is_for_all && self.is_stateless(machine));
+        let is_irrelevant = is_faulty && is_for_all && self.is_stateless(machine);
         let set_and_try = |disk: &Disk| match disk.set_faults(faults, holds_fsyncs) {
             Ok(Some(flipped)) => (true, flipped),
             // A fault has no effect on an empty disk, so report that. When healing, an empty disk is fine.
-            Ok(None) if needs_data && disk.is_empty() => (false, UNUSED.to_owned()),
+            Ok(None) if is_faulty && disk.is_empty() => (false, UNUSED.to_owned()),
             Ok(None) => disk.trial(),
             Err(why) => (false, why),
         };
         let seen = machine.with_disk(set_and_try);
         let (as_wanted, seen) = seen.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))?;
-        Ok(Probe::trial(node, seen, as_wanted))
+        Ok((!is_irrelevant).then(|| Probe::trial(node, seen, as_wanted)))
     }
 }
 
@@ -276,11 +278,11 @@ impl Backend for LabBackend {
         )))
     }
 
-    fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
+    fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Option<Probe>, BackendError> {
         self.change_disk(node, faults, false)
     }
 
-    fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
+    fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Option<Probe>, BackendError> {
         self.change_disk(node, faults, true)
     }
 

@@ -202,14 +202,14 @@ impl Backend for Paper {
         self.sheet.lock().instances.clone()
     }
 
-    fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
+    fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Option<Probe>, BackendError> {
         let verb = if faults.is_empty() { "mend" } else { "break" };
         self.sheet.lock().act(format!("{verb} {node}"))?;
-        Ok(Probe::Trial {
+        Ok(Some(Probe::Trial {
             node: node.clone(),
             seen: verb.to_owned(),
             as_wanted: true,
-        })
+        }))
     }
 
     fn damage(&mut self, node: &NodeId, _: nemesis::fault::Damage, _: u64) -> Result<Probe, BackendError> {
