@@ -122,3 +122,16 @@ fn accepted_bug_hides_no_other() {
     });
     assert!(failures.is_empty(), "{failures}");
 }
+
+#[test]
+#[ignore = "needs FUSE"]
+fn accepted_stale_read_has_a_control_without_overwrites() {
+    let dir = folder();
+    let (code, out) = run(dir.path(), STALE, STALE);
+    assert!(
+        code == 0 && out.contains("with the workload write-once finds nothing new"),
+        "{out}"
+    );
+    let (code, out) = run(dir.path(), STALE, EVEN);
+    assert!(code == 1 && out.contains("lost-write"), "{out}");
+}

@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use checker::{Analysis, Anomaly, Verdict};
-use ordeal_model::{Blamed, Contrast, Contrasts, DoubtKind, Grade, Situations};
+use ordeal_model::{Blamed, Contrast, Contrasts, DoubtKind, Grade, Situations, WRITE_ONCE};
 use serde::{Deserialize, Serialize};
 
+use super::findings::OVERWRITTEN;
 use super::{Baseline, Checked, Judgement};
 use crate::analysis::rule::unfinished_work;
-use crate::{Assessment, Control, Trigger};
+use crate::{Assessment, Control, Finding, Trigger};
 
 /// The field of a history's header that is set if the nodes knew the same member by different addresses, because each
 /// sender had its own proxy for that member.
@@ -24,7 +25,9 @@ pub enum Request {
 #[derive(PartialEq, Serialize, Deserialize)]
 pub struct KnownBugRequest {
     pub folder: PathBuf,
-    pub trigger: Trigger,
+    pub trigger: Option<Trigger>,
+    /// Whether an accepted stale read may be a lost write, which only a run without overwrites can tell.
+    pub may_hide_loss: bool,
     /// Whether the run was conclusive, so that its `plan.json` has all the faults.
     pub is_complete: bool,
     pub reached: Situations,
@@ -84,13 +87,31 @@ impl Checked<'_> {
         ))]);
     }
 
-    /// If all findings are known and one of them has a trigger, a control without it decides whether the run passes.
+    /// Whether `finding` is a stale read of a key that was then overwritten, in a run that can be repeated with
+    /// `write-once`.
+    fn may_hide_loss(&self, finding: &Finding) -> bool {
+        let header = self.run.history.header();
+        let settings = header.other.get("settings").and_then(|it| it.as_array());
+        let write_once = serde_json::json!(["workload", WRITE_ONCE.name]);
+        finding.signature.what == "stale-read"
+            && finding.not_checked.iter().any(|it| it == OVERWRITTEN)
+            && header.other.get(super::HAS_CONTROLS) == Some(&true.into())
+            && header.model.as_deref() == Some(WRITE_ONCE.model)
+            && settings.is_some_and(|it| !it.contains(&write_once))
+    }
+
+    /// If all findings are known, controls decide whether the run passes: one without the trigger of a known bug, and one
+    /// without overwrites.
     pub(super) fn control_known_bug(&self, judgement: &mut Judgement<'_>) {
         let (assessment, known) = (&mut judgement.assessment, &self.metadata.known_bugs);
         let findings = &assessment.findings;
         let triggered =
             (findings.iter().enumerate()).find_map(|(place, it)| Some((place, Trigger::of(it, known)?)));
-        let Some((place, trigger)) = triggered.filter(|_| findings.iter().all(|it| it.known.is_some()))
+        let stale = findings.iter().position(|it| self.may_hide_loss(it));
+        let (place, trigger) = triggered.unzip();
+        let Some(place) = place
+            .or(stale)
+            .filter(|_| findings.iter().all(|it| it.known.is_some()))
         else {
             return;
         };
@@ -113,12 +134,13 @@ impl Checked<'_> {
                 judgement.lacks.push(Request::KnownBug(KnownBugRequest {
                     folder: self.run.dir.to_owned(),
                     trigger,
+                    may_hide_loss: stale.is_some(),
                     is_complete: assessment.doubts().is_empty(),
                     reached: self.coverage.situations.clone(),
                 }));
                 assessment.add_doubts([DoubtKind::ControlMissing.because(
-                    "the known bug may hide another, and no control run without its trigger has finished. Repeat the \
-                     run with `workloads run`",
+                    "the known bug may hide another, and no control run has finished. Repeat the run with \
+                     `workloads run`",
                 )]);
             }
         }

@@ -28,7 +28,7 @@ pub(crate) const PROVED_PART: &str = "violation";
 /// A rule's messages may all differ, so only this many new ones are listed.
 const MOST_NEW_RULES: usize = 10;
 const UNCHECKED: &str = "the check ended at a known bug, so it says nothing about the rest of the history";
-const OVERWRITTEN: &str =
+pub(super) const OVERWRITTEN: &str =
     "whether a missed write that was soon overwritten was a `stale-read` or a `lost-write`";
 
 /// A run whose history has been checked.

@@ -1,7 +1,7 @@
-//! Repeats a run without the trigger of its known bug, since another bug may have the same symptom.
+//! Repeats a run without the trigger of its known bug, or without overwrites, since another bug may have the same symptom.
 //!
 //! A control is an ordinary run with the same known bugs. If it meets one, it has a control of its own. Each takes a
-//! fault or a file away, so this ends.
+//! fault, a file or the overwrites away, so this ends.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ordeal_judge::{Control, KnownBugRequest, Observation, Recurrence, Required, Trigger, principal};
 use ordeal_model::Validity;
-use ordeal_model::{AnyWorkload, Situation, fault_kind, includes};
+use ordeal_model::{AnyWorkload, Situation, WRITE_ONCE, fault_kind, includes};
+use ordeal_runner::{Flag, RunSpec};
 
 use super::Controls;
 use crate::campaign::Verdict;
@@ -19,6 +20,21 @@ use crate::campaign::experiment::{Change, Recipe};
 const FREQUENT: u64 = 20;
 /// What an inconclusive control gets in its second and last attempt.
 const MORE_LOAD: Duration = Duration::from_secs(10);
+
+/// A run that must pass.
+struct Variant {
+    recipe: Recipe,
+    has_same_load: bool,
+    /// How it differs from the original, and what it therefore cannot show.
+    change: String,
+    blind_spot: String,
+}
+
+fn write_once(spec: &mut RunSpec) {
+    spec.give(Flag::Workload).workload = AnyWorkload::BuiltIn(&WRITE_ONCE);
+    spec.weights.clear();
+    spec.reserve.clear();
+}
 
 pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Result<Control> {
     let (config, attempts) = (controls_of.config, controls_of.attempts);
@@ -36,15 +52,45 @@ pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Resu
             !is_refused && config.exclusions.permit(fault) && cluster.cannot(fault).is_none()
         })
     };
+    let mut variants = Vec::new();
+    if let Some(trigger) = &request.trigger {
+        for recipe in controls(&original, trigger, is_possible) {
+            ensure!(
+                recipe != original,
+                "its fault is not in the run's plan, so no control run can leave it out"
+            );
+            let (change, blind_spot) = difference(&original, &recipe, trigger);
+            variants.push(Variant {
+                recipe,
+                has_same_load: true,
+                change,
+                blind_spot,
+            });
+        }
+    }
+    if request.may_hide_loss {
+        variants.push(Variant {
+            recipe: original.clone(),
+            has_same_load: false,
+            change: format!("with the workload {}", WRITE_ONCE.name),
+            blind_spot: "a `lost-write` that needs a key to be written twice".to_owned(),
+        });
+    }
     let (mut evidence, mut not_checked) = (Vec::new(), Vec::new());
-    for (number, recipe) in (1..).zip(controls(&original, &request.trigger, is_possible)) {
-        ensure!(
-            recipe != original,
-            "its fault is not in the run's plan, so no control run can leave it out"
-        );
-        let (change, blind_spot) = difference(&original, &recipe, &request.trigger);
+    for (number, variant) in (1..).zip(variants) {
+        let Variant {
+            recipe,
+            has_same_load,
+            change,
+            blind_spot,
+        } = variant;
         nemesis::say!("  a known bug may hide another, so the run is repeated {change}");
-        let run = |recipe: &Recipe| controls_of.run(recipe, &number.to_string(), |_| ());
+        let adjust = |spec: &mut RunSpec| {
+            if !has_same_load {
+                write_once(spec);
+            }
+        };
+        let run = |recipe: &Recipe| controls_of.run(recipe, &number.to_string(), adjust);
         let mut ran = run(&recipe)?;
         // A pass takes more operations after the last fault than a failure does.
         let is_unknown = ran
@@ -67,7 +113,7 @@ pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Resu
         }
         ensure!(verdict == Verdict::Valid, failure());
         // A control that met a known bug has passed through its own control.
-        if Control::read(&folder).is_none() {
+        if has_same_load && Control::read(&folder).is_none() {
             let reached = results
                 .situations
                 .into_iter()
