@@ -55,7 +55,9 @@ use anyhow::{Context, Result, ensure};
 use nemesis::backend::lab::LabHandle;
 use ordeal_judge::crash_state::{Symptom, Violation};
 use ordeal_model::redacted::{remember, write_report};
-use ordeal_model::{Doubt, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole};
+use ordeal_model::{
+    Doubt, DoubtKind, Grade, RunDir, missing_paths, origin, owned, with_packed_scripts, write_whole,
+};
 use ordeal_runner::TerminationSignals;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
@@ -575,7 +577,7 @@ impl Crash {
                 Ok(Replayed {
                     violation: saved.test(folder, &mut *tester)?,
                     logs: tester.log(20),
-                    doubt: None,
+                    doubt: self.subject.lag().map(|it| DoubtKind::Unconfirmed.because(it)),
                 })
             }
         });

@@ -86,6 +86,11 @@ pub(super) trait Subject: Send + Sync {
     /// Why its checks may be unable to fail. Called after the exploration, on a thread of its own.
     fn doubt(&self, place: Place<'_>, timeline: &Timeline<'_>, has_failed: bool) -> Result<Option<String>>;
 
+    /// Set once its reads have changed by themselves, so that a state's failure proves nothing. Says what to do.
+    fn lag(&self) -> Option<String> {
+        None
+    }
+
     /// The judge's rule for the data that it recovers.
     fn rule(&self) -> Rule<'_> {
         Rule::KeyValue

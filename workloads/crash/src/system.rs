@@ -264,10 +264,6 @@ impl SystemSubject {
         })
     }
 
-    fn is_lagging(&self) -> bool {
-        self.lag.get().is_some_and(Option::is_some)
-    }
-
     pub(super) fn binary(&self) -> &Binary {
         self.binary.get().expect("prepared")
     }
@@ -379,10 +375,11 @@ impl Subject for SystemSubject {
     }
 
     fn doubt(&self, _: Place<'_>, _: &Timeline<'_>, _: bool) -> Result<Option<String>> {
-        Ok(match self.lag.get() {
-            Some(Some(doubt)) => Some((*doubt).to_owned()),
-            _ => self.doubt.lock().clone(),
-        })
+        Ok(self.lag().or_else(|| self.doubt.lock().clone()))
+    }
+
+    fn lag(&self) -> Option<String> {
+        self.lag.get()?.map(str::to_owned)
     }
 
     fn rule(&self) -> Rule<'_> {
@@ -469,10 +466,6 @@ impl StoreTester<'_> {
     /// Whether background work may explain why what was `found` in `state` breaks the rule.
     fn is_lagging(&mut self, state: &CrashState<'_>, found: &Observed) -> Result<bool> {
         let subject = self.subject;
-        // A replay does not ask for the doubt, so it would take a lag for a fix.
-        if subject.is_replay {
-            return Ok(false);
-        }
         if let Some(lag) = subject
             .workload
             .lag(&subject.system)
@@ -486,7 +479,7 @@ impl StoreTester<'_> {
             let changes = self.store.changes_by_itself(state, lag.longest, is_repaired)?;
             subject.lag.get_or_init(|| changes.then_some(lag.doubt));
         }
-        Ok(subject.is_lagging())
+        Ok(subject.lag().is_some())
     }
 
     /// Whether forking gives the same recovery from `state` as a fresh process.
@@ -625,7 +618,7 @@ impl Tester for StoreTester<'_> {
         if self.subject.skips_creation() && state.past.acknowledged == 0 && !self.subject.is_replay {
             return Ok(None);
         }
-        if self.subject.is_lagging() {
+        if self.subject.lag().is_some() {
             return Ok(None);
         }
         let recovery = self.recover(state, attempt)?;
