@@ -256,6 +256,26 @@ fn exercise_checks_the_dump_of_each_node_in_a_cluster() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn exercise_cuts_the_power_after_each_request() {
+    let dir = folder();
+    let data = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");
+    let system = include_str!("../data/matrix.toml")
+        .replace("{here}", data)
+        .replace("\"durable\"", "\"durable unsynced-delete\"");
+    let system = format!("{system}\n[scenario.busy]\nsteps = [{{ await = 'write', count = 400 }}]\n");
+    let file = dir.path().join("system.toml");
+    std::fs::write(&file, system).unwrap();
+    let flags = "--workload exercise --scenario busy --enough 0 --stop-on-first --seed 1";
+    let out = expect(
+        dir.path(),
+        &format!("crash --system {} {flags}", file.display()),
+        1,
+    );
+    assert!(out.contains("GET /delete/"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn exercise_does_not_pass_if_a_replica_differs_after_the_recording() {
     let dir = folder();
     let dir = dir.path();

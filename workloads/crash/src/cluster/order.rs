@@ -347,11 +347,11 @@ fn mark_exposures(sites: &mut [Site], timeline: &Timeline<'_>, record: &ClusterR
         let unsynced: usize = (0..timeline.nodes()).map(unsynced).sum();
         let rank = (unsynced == 0, !write.is_alone, syncing.len(), Reverse(unsynced));
         kinds
-            .entry((&write.function, write.had_value))
+            .entry((&write.function, &write.template, write.had_value))
             .or_default()
             .push((rank, *place));
     }
-    for ((function, _), mut candidates) in kinds {
+    for ((function, ..), mut candidates) in kinds {
         candidates.sort_unstable();
         for (_, place) in candidates.into_iter().take(EXPOSURES) {
             sites[place].exposes.push(function.clone());

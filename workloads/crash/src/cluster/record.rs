@@ -18,7 +18,7 @@ use ordeal_model::{AnyWorkload, Contrast, LoadJournal, RunDir};
 use ordeal_runner::{Judged, Player, judge_silently, with_player};
 
 use super::name;
-use super::sequences::expectations;
+use super::sequences::{Expectations, expectations};
 use super::setup::{CATCH_UP, LONG_ABSENCE, SNAPSHOT, Setup};
 use super::transfer::WriteLog;
 use crate::recording::{LIMIT, Load, Recording};
@@ -65,10 +65,12 @@ impl Episode {
 /// An acknowledged write of the recording.
 pub(super) struct Acknowledged {
     pub(super) function: String,
+    /// With `exercise`, the name of its template.
+    pub(super) template: Option<String>,
     /// Whether it changes a key that has a value.
     pub(super) had_value: bool,
     pub(super) during: Range<Instant>,
-    /// Whether no other write to its key overlaps it. One that does could explain its loss.
+    /// Whether no other write to its key overlaps or repeats it. One that does could hide its loss.
     pub(super) is_alone: bool,
 }
 
@@ -175,13 +177,17 @@ impl Recorder<'_> {
             let (end, traces) = (Instant::now(), take_traces(session.player)?);
             let (config, mut history) = (&self.setup.config, std::fs::read(dir.join(RUNNING_HISTORY))?);
             let has_other_files = digests(&dirs) != digests(&load_dirs()?);
-            let writes = acknowledged_writes(&session.history()?, session.player);
+            let mut writes = acknowledged_writes(&session.history()?, session.player);
             if config.workload != AnyWorkload::Sequences {
                 session.player.finish(true, config.is_linearizable())?;
             }
             let mut doubt = None;
             if config.workload == AnyWorkload::Sequences && session.load.failure.is_none() {
-                (history, doubt) = expectations(session.player, config, &history)?;
+                Expectations {
+                    history,
+                    writes,
+                    doubt,
+                } = expectations(session.player, config, &history)?;
             }
             Ok(ClusterRecord {
                 writes,
@@ -450,6 +456,7 @@ fn acknowledged_writes(history: &History, player: &Player<'_>) -> Vec<Acknowledg
         };
         writes.push(Acknowledged {
             function: ordeal_judge::checklist::name_of_write(operation).to_owned(),
+            template: None,
             had_value,
             during: player.instant(operation.invoked_at())..player.instant(end),
             is_alone: !overlapping.contains(&operation.id()),

@@ -12,6 +12,8 @@ use ordeal_judge::crash_state::{Failure, change};
 use ordeal_model::{DUMP, Invocation, Owner, REQUEST};
 use ordeal_runner::{Player, Settings};
 
+use super::record::Acknowledged;
+
 /// The most sequences that are dumped. They are spread over the recording.
 const MOST: usize = 600;
 /// This many sequences are sent again, on new keys, to see when the dumps have caught up.
@@ -26,6 +28,7 @@ const POLL: Duration = Duration::from_millis(50);
 #[derive(Default)]
 struct Sent {
     requests: Vec<Value>,
+    last_request: Nanos,
     last_response: Nanos,
     /// Whether a request was refused or timed out. It may then take effect at any later time.
     is_uncertain: bool,
@@ -37,19 +40,38 @@ pub(super) fn settle(config: &Settings) -> Duration {
     settle.map_or(Duration::ZERO, |it| it.0)
 }
 
-/// Returns a history with one `dump` for each accepted sequence of `recorded`, at the time of its last response. Its
-/// argument is the sequence's requests, and its result what most nodes now show of the sequence's keys. Also returns
-/// why these dumps cannot justify a pass, if they cannot.
-pub(super) fn expectations(
-    player: &Player<'_>,
-    config: &Settings,
-    recorded: &[u8],
-) -> Result<(Vec<u8>, Option<String>)> {
+/// What the states of a recording must show.
+#[derive(Default)]
+pub(super) struct Expectations {
+    /// A history with one `dump` for each accepted sequence, at the time of its last response. Its argument is the
+    /// sequence's requests, and its result what most nodes show of the sequence's keys after the recording.
+    pub(super) history: Vec<u8>,
+    /// The last request of each of those sequences. No dump is expected right after any other request.
+    pub(super) writes: Vec<Acknowledged>,
+    /// Why these dumps cannot justify a pass, if they cannot.
+    pub(super) doubt: Option<String>,
+}
+
+impl Expectations {
+    fn doubted(mut self, why: &str) -> Self {
+        self.doubt = Some(format!(
+            "{why}. Test the store and its dump with `workloads run --workload exercise`"
+        ));
+        self
+    }
+}
+
+/// Dumps the sequences of the history `recorded`.
+pub(super) fn expectations(player: &Player<'_>, config: &Settings, recorded: &[u8]) -> Result<Expectations> {
     let sequences = sequences_of(&History::read(recorded, None, &Default::default())?);
     let header = recorded.split_inclusive(|byte| *byte == b'\n').next();
-    let (mut lines, mut doubt, mut has_dumps) = (header.unwrap_or_default().to_vec(), None, false);
+    let mut expected = Expectations {
+        history: header.unwrap_or_default().to_vec(),
+        ..Expectations::default()
+    };
+    let mut doubt = None;
     if let Err(why) = await_markers(player, &sequences, config.least_recovery_limit()) {
-        return Ok((lines, Some(with_advice(&why))));
+        return Ok(expected.doubted(&why));
     }
     std::thread::sleep(settle(config));
     let (step, deadline) = (sequences.len().div_ceil(MOST).max(1), Instant::now() + CATCH_UP);
@@ -57,12 +79,7 @@ pub(super) fn expectations(
         let agree = |dumps: &Vec<Value>| dumps.iter().all(|it| *it == dumps[0]);
         let dumps = match until(deadline, || player.dumps(&prefix), agree) {
             Ok(dumps) => dumps,
-            Err(why) => {
-                return Ok((
-                    lines,
-                    Some(with_advice(&format!("a dump failed after the recording: {why}"))),
-                ));
-            }
+            Err(why) => return Ok(expected.doubted(&format!("a dump failed after the recording: {why}"))),
         };
         if let Some(it) = dumps.iter().find_map(|it| change(&dumps[0], it)) {
             let (path, from, to) = (it.path, it.from, it.to);
@@ -74,7 +91,7 @@ pub(super) fn expectations(
         let Some(dump) = dumps.iter().find(is_majority).filter(|_| !sent.is_uncertain) else {
             continue;
         };
-        has_dumps = true;
+        expected.writes.extend(last_write(player, &prefix, &sent));
         let events = [
             (2 * number, EventKind::Invoke, Value::List(sent.requests)),
             (2 * number + 1, EventKind::Ok, dump.clone()),
@@ -82,16 +99,28 @@ pub(super) fn expectations(
         for (index, kind, value) in events {
             let mut event = Event::new(index, sent.last_response, ProcessId(0), kind, DUMP, value);
             event.key = Some(Value::from(prefix.as_str()));
-            serde_json::to_writer(&mut lines, &event)?;
-            lines.push(b'\n');
+            serde_json::to_writer(&mut expected.history, &event)?;
+            expected.history.push(b'\n');
         }
     }
-    let doubt = doubt.or((!has_dumps).then(|| "the data of no sequence could be checked".to_owned()));
-    Ok((lines, doubt.as_deref().map(with_advice)))
+    Ok(match doubt {
+        Some(why) => expected.doubted(&why),
+        None if expected.writes.is_empty() => expected.doubted("the data of no sequence could be checked"),
+        None => expected,
+    })
 }
 
-fn with_advice(why: &str) -> String {
-    format!("{why}. Test the store and its dump with `workloads run --workload exercise`")
+fn last_write(player: &Player<'_>, prefix: &str, sent: &Sent) -> Option<Acknowledged> {
+    let templates = player.templates(prefix);
+    let (last, earlier) = templates.get(..sent.requests.len())?.split_last()?;
+    Some(Acknowledged {
+        function: REQUEST.to_owned(),
+        template: Some(last.clone()),
+        had_value: true,
+        during: player.instant(sent.last_request)..player.instant(sent.last_response),
+        // A request that repeats the one before it often changes nothing, and so does one on an unused key.
+        is_alone: earlier.last().is_some_and(|it| it != last),
+    })
 }
 
 /// Each sequence with the prefix of its keys, in the order in which they ended.
@@ -101,6 +130,7 @@ fn sequences_of(history: &History) -> Vec<(String, Sent)> {
         let prefix = operation.key().and_then(|it| it.as_str().map(str::to_owned));
         let sent = sequences.entry(prefix.unwrap_or_default()).or_default();
         sent.requests.push(operation.input());
+        sent.last_request = operation.invoked_at();
         sent.last_response = (sent.last_response).max(operation.completed_at().unwrap_or_default());
         sent.is_uncertain |= operation.outcome() != Outcome::Ok;
     }

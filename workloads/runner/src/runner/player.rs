@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 use super::clients::sampled::Sampled;
 use super::clients::steering::Steering;
 use super::clients::workers::Workers;
-use super::exercise::load::SequenceLoad;
+use super::exercise::load::{SequenceLoad, TemplateNames};
 use super::process::file_limit;
 use super::process::progress::Live;
 use super::process::signals::Signals;
@@ -42,6 +42,7 @@ pub struct Player<'a> {
     load: Option<Box<dyn Load>>,
     pub(super) steering: Steering,
     exerciser: Option<Arc<Exerciser>>,
+    template_names: TemplateNames,
     /// The calls to the load, from which a trial continues it.
     pub journal: LoadJournal,
     /// When the nodes were first started.
@@ -77,10 +78,11 @@ pub fn with_player<T>(
         } = &launch;
         let startup = runtime.block_on(run.await_cluster(client, &launch.signals))?;
         let exerciser = exerciser(config, dir)?.map(Arc::new);
+        let template_names = TemplateNames::default();
         let mut sequences = None;
         if let Some(exerciser) = &exerciser {
             let drawn = runtime.block_on(exerciser.sequences(&run.cluster.serving()[0], config.seed))?;
-            sequences = Some(Box::new(SequenceLoad::new(drawn)) as Box<dyn Load>);
+            sequences = Some(Box::new(SequenceLoad::new(drawn, template_names.clone())) as Box<dyn Load>);
         }
         let journal = LoadJournal::default();
         let mut player = launch.record(None, startup, |load| journal.watch(sequences.unwrap_or(load)))?;
@@ -88,6 +90,7 @@ pub fn with_player<T>(
             player.workers.client = player.workers.client.clone().exercising(exerciser.clone());
         }
         player.exerciser = exerciser;
+        player.template_names = template_names;
         player.journal = journal;
         work(&mut player)
     })
@@ -186,6 +189,7 @@ impl<'a> Launch<'a> {
             load: Some(load),
             steering,
             exerciser: None,
+            template_names: TemplateNames::default(),
             journal: LoadJournal::default(),
             startup,
         })
@@ -208,6 +212,15 @@ impl Player<'_> {
         let dump =
             |member| (self.runtime).block_on(exerciser.dump_sequence(&self.workers.client, member, prefix));
         self.run.cluster.serving().iter().map(dump).collect()
+    }
+
+    /// The name of the template of each request of that sequence.
+    pub fn templates(&self, prefix: &str) -> Vec<String> {
+        self.template_names
+            .lock()
+            .get(prefix)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Sends `request` to one node after another, until one accepts it. The history does not have it.

@@ -22,18 +22,23 @@ pub(super) fn invocation_of(owner: Owner, request: &Request) -> Invocation {
     Invocation::new(REQUEST, owner.prefix(), Value::from(json!(request)))
 }
 
+/// The names of the templates of each sequence's requests, by the prefix of its keys.
+pub(in crate::runner) type TemplateNames = Arc<Mutex<BTreeMap<String, Vec<String>>>>;
+
 /// Each worker sends one sequence after another. Each sequence is a round of its own, so that it can be dumped alone.
 pub(in crate::runner) struct SequenceLoad {
     sequences: Sequences,
+    names: TemplateNames,
     rounds: usize,
     /// The rest of each worker's sequence.
     pending: BTreeMap<usize, VecDeque<Invocation>>,
 }
 
 impl SequenceLoad {
-    pub(in crate::runner) fn new(sequences: Sequences) -> Self {
+    pub(in crate::runner) fn new(sequences: Sequences, names: TemplateNames) -> Self {
         Self {
             sequences,
+            names,
             rounds: 0,
             pending: BTreeMap::new(),
         }
@@ -46,10 +51,13 @@ impl SequenceLoad {
             round: self.rounds,
             sequence: 0,
         };
-        let texts = self.sequences.draw().into_iter().map(|it| it.text);
-        texts
-            .filter(|text| text.contains("{prefix}") || text.contains("{id}"))
-            .map(|text| Invocation::new(REQUEST, owner.prefix(), Value::from(text.as_str())))
+        let mut requests = self.sequences.draw();
+        requests.retain(Request::has_key);
+        let names = requests.iter().map(|it| it.name.clone()).collect();
+        self.names.lock().insert(owner.prefix(), names);
+        requests
+            .iter()
+            .map(|it| Invocation::new(REQUEST, owner.prefix(), Value::from(it.text.as_str())))
             .collect()
     }
 }
