@@ -184,7 +184,7 @@ impl Attempts {
         links.remove()?;
         let mut command = Command::new(&self.program);
         command.args(&job.arguments).stdin(Stdio::null());
-        if let Some(task) = &job.task {
+        if let Some(task) = job.timed_task() {
             let mut file = in_memory(task.to_line().as_bytes())?;
             file.rewind()?;
             command.arg(TASK).stdin(file);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ordeal_crash::CrashArgs;
+use ordeal_runner::RunTerms;
 
 use super::stop::Stop;
 
@@ -36,6 +37,16 @@ pub(crate) struct Job {
     pub(crate) store: Option<PathBuf>,
 }
 
+impl Job {
+    /// Its task, with the deadline of its `stop`.
+    pub(super) fn timed_task(&self) -> Option<Task> {
+        match (self.task.clone()?, self.stop) {
+            (Task::Run(spec, _), Some(Stop::Load(at))) => Some(Task::Run(spec, RunTerms::until(at))),
+            (task, _) => Some(task),
+        }
+    }
+}
+
 /// The flag `--jobs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
 #[group(skip)]
@@ -49,4 +60,26 @@ pub(crate) struct Jobs {
 impl Jobs {
     pub(crate) const ONE: Self = Self { jobs: Some(1) };
     pub(crate) const VARIABLE: &str = "ORDEAL_JOBS";
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use ordeal_runner::RunSpec;
+
+    use super::*;
+
+    #[test]
+    fn run_has_a_deadline_only_while_its_job_has_one() {
+        let job = Job {
+            task: Some(Task::run(RunSpec::parse(["run"]).expect("valid"))),
+            stop: Some(Stop::Load(Instant::now())),
+            ..Job::default()
+        };
+        let has_deadline =
+            |job: &Job| matches!(job.timed_task(), Some(Task::Run(_, it)) if it != RunTerms::default());
+        assert!(has_deadline(&job));
+        assert!(!has_deadline(&Job { stop: None, ..job }));
+    }
 }

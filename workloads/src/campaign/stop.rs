@@ -6,7 +6,7 @@ use std::time::Instant;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Stop {
     At(Instant),
-    /// The run has this deadline in its task. It ends its load by itself, and then waits for the store to recover, so
+    /// The run gets this deadline in its task. It ends its load by itself, and then waits for the store to recover, so
     /// that no stall is dropped. It gets the SIGINT only if its cluster is still starting.
     Load(Instant),
 }

@@ -35,10 +35,9 @@ impl RunTerms {
         is_experiment: true,
     };
 
-    pub fn until(deadline: Option<Instant>) -> Self {
-        let left = deadline.map(|it| it.saturating_duration_since(Instant::now()));
+    pub fn until(deadline: Instant) -> Self {
         Self {
-            deadline: left.and_then(|it| SystemTime::now().checked_add(it)),
+            deadline: SystemTime::now().checked_add(deadline.saturating_duration_since(Instant::now())),
             is_experiment: false,
         }
     }

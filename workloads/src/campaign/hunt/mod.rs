@@ -28,7 +28,7 @@ use anyhow::{Context, Result};
 use ordeal_judge::Review;
 use ordeal_judge::search::End;
 use ordeal_model::{Grade, folders, owned, write_whole};
-use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, RunTerms, Settings, workload};
+use ordeal_runner::{Flag, LONGEST_LOAD, RunSpec, Settings, workload};
 
 pub(crate) use args::HuntArgs;
 pub(crate) use pods::Pods;
@@ -596,10 +596,7 @@ impl RunningHunt<'_> {
         let deadline = deadline.filter(|_| config.simulation.is_none());
         let job = Job {
             label: report::lines::label(&experiment),
-            task: Some(Task::Run(
-                Box::new(config.spec.clone()),
-                RunTerms::until(deadline),
-            )),
+            task: Some(Task::run(config.spec.clone())),
             estimate: search.cost(&experiment),
             timeout: timeout_of(&config),
             // A guest's startup is measured in simulated time.
