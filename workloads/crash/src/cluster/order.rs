@@ -275,11 +275,11 @@ fn sites(timeline: &Timeline<'_>, record: &ClusterRecord) -> Vec<Site> {
             let lags = |other: &Vec<(usize, String)>| {
                 other.partition_point(|it| it.0 < since) == other.partition_point(|it| it.0 <= *point)
             };
-            let naming = match timeline.call(*point).verb {
+            let call = timeline.call(*point);
+            let naming = match call.verb {
                 "create" | "mkdir" | "unlink" => Some(shape.clone()),
-                "rename" | "exchange" => window
-                    .get(1)
-                    .map(|previous| format!("{shape}, right after {previous}")),
+                // The detail has the former name.
+                "rename" | "exchange" => Some(format!("{shape} {}", pattern(&call.detail))),
                 _ => None,
             };
             // The same name may be changed by other code in another situation.
