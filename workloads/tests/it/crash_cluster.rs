@@ -1,10 +1,14 @@
 //! `workloads crash` on a cluster in its situations.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::process::Stdio;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::program::folder;
+use crate::program::{folder, workloads};
 use crate::services::{expect, read};
 use crate::storms::{SYSTEM, store};
 
@@ -286,4 +290,40 @@ fn exercise_does_not_pass_if_a_replica_differs_after_the_recording() {
     let line = crash(dir, &format!("{SYSTEM}{EXERCISE}"), (status, dump));
     let out = expect(dir, &format!("{line} --workload exercise --scenario brief"), 2);
     assert!(out.contains("at one node and \"wrong\" at another"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn ctrl_c_during_a_trial_keeps_the_results() {
+    let dir = folder();
+    let dir = dir.path();
+    // The store creates this file once it applies a write after a restart, which only a trial has.
+    let mark = dir.join("restarted");
+    let apply = "    def apply(self, key, value, *old):\n";
+    let marking = format!(
+        "{apply}        if RESTARTED:\n            open('{}', 'w').close()\n",
+        mark.display()
+    );
+    let line = crash(dir, &format!("{SYSTEM}{EXERCISE}"), (apply, &marking));
+    let source = std::fs::read_to_string(dir.join("kv.py")).unwrap();
+    let source = source.replace(
+        "class Raft:\n",
+        "RESTARTED = os.path.exists('log')\n\n\nclass Raft:\n",
+    );
+    std::fs::write(dir.join("kv.py"), source).unwrap();
+
+    let mut command = workloads(dir);
+    command.args(line.split(' ')).args(["--scenario", "brief"]);
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    assert!(lines.any(|it| it.contains(" recorded ")));
+    while !mark.exists() && child.try_wait().unwrap().is_none() {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+    kill(Pid::from_raw(child.id() as i32), Signal::SIGINT).unwrap();
+    let rest = String::from_iter(lines);
+    assert_eq!(child.wait().unwrap().code(), Some(2), "{rest}");
+    assert!(read(dir, "crash.json").contains("interrupted"), "{rest}");
 }

@@ -173,7 +173,11 @@ impl<'a> ClusterExplorer<'a> {
         // A restarter belongs to the thread on which it has first started a node.
         crate::on_thread(move || {
             // Every later state would only show the recording's bug again.
-            if explorer.has_new_finding() || !explorer.calibrate(&mut control)? {
+            if explorer.has_new_finding() {
+                return Ok(());
+            }
+            let calibrated = explorer.calibrate(&mut control);
+            if explorer.plan.interrupted.load(Relaxed) || !calibrated? {
                 return Ok(());
             }
             let explorer = &*explorer;
@@ -272,9 +276,13 @@ impl<'a> ClusterExplorer<'a> {
             let (Some((task, is_alone)), began) = (tasks.next(), Instant::now()) else {
                 break;
             };
+            let performed = self.perform(restarter, task, is_alone);
+            // A signal ends a trial with an error, which must not discard the results so far.
+            if self.plan.interrupted.load(Relaxed) {
+                break;
+            }
             // An error stops the other threads too.
-            self.perform(restarter, task, is_alone)
-                .inspect_err(|_| self.plan.interrupted.store(true, Relaxed))?;
+            performed.inspect_err(|_| self.plan.interrupted.store(true, Relaxed))?;
             spent[usize::from(is_alone)] += began.elapsed();
         }
         Ok(())

@@ -18,6 +18,7 @@ mod setup;
 mod state;
 mod transfer;
 mod trial;
+mod writes;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use ordeal_judge::crash_state::{Failure, change};
 use ordeal_model::{DUMP, Invocation, Owner, REQUEST};
 use ordeal_runner::{Player, Settings};
 
-use super::record::Acknowledged;
+use super::writes::Acknowledged;
 
 /// The most sequences that are dumped. They are spread over the recording.
 const MOST: usize = 600;
