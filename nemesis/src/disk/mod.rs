@@ -43,7 +43,7 @@ pub(crate) use pages::{PAGE, Pages};
 pub use spoil::{Spoil, spoiled};
 pub use states::Deviation;
 pub(crate) use trace::{CallLog, Paths, Unseen};
-pub use trace::{Replay, Trace, TracedCall};
+pub use trace::{Replay, Trace, TracedCall, UNSEEN_SYNCS};
 pub(crate) use watcher::Watcher;
 pub use watcher::{FileChange, FileEvent, OnFileEvent};
 

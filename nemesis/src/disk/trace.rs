@@ -36,6 +36,9 @@ pub(crate) struct Unseen {
     pub(crate) ranges: Option<String>,
 }
 
+/// The start of the sentence by which a disk reports that it may take synced data for unsynced. Histories record it.
+pub const UNSEEN_SYNCS: &str = "the simulated disk sees neither `sync`, `syncfs`";
+
 /// A call, in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TracedCall {

@@ -77,8 +77,7 @@ impl Behaviour {
 }
 
 /// Returns an unbuffered recording of the command if its output arrives earlier that way and nothing else changes.
-/// Otherwise returns `buffered`. If buffering or a lack of output affects the check, a note for the report is added to
-/// the returned recording.
+/// Otherwise returns `buffered`. If buffering or a lack of output affects the check, the returned recording says so.
 ///
 /// `record` runs the command again, unbuffered if its argument is true. The returned flag is true for an unbuffered
 /// recording.
@@ -110,23 +109,22 @@ pub(super) fn earliest(
         unbuffered.load.notes.push(note.to_owned());
         return Ok((unbuffered, true));
     }
-    let why = if before
+    if is_earlier {
+        let why = "--run buffers its output, and behaves differently unbuffered. Make it flush each line";
+        buffered.load.late_output = Some(why);
+    } else if before.arrives_in_bursts() {
+        let why = "most of the output of --run arrived many lines at a time. Make it flush each line. If it acknowledges \
+                   only by its exit, append `>/dev/null && echo done`";
+        buffered.load.late_output = Some(why);
+    } else if before
         .pieces
         .iter()
         .all(|(_, calls)| *calls == before.calls.len())
     {
-        Some(
-            "durability was not tested before the end of --run, because all of its output arrived after its last file call",
-        )
-    } else if is_earlier {
-        Some(
-            "durability was not tested in full, because --run buffers its output and behaves differently unbuffered",
-        )
-    } else {
-        before.arrives_in_bursts().then_some("durability was not tested in full, because most of the output of --run arrived many lines at a time")
-    };
-    let note = why.map(|why| format!("{why}. If it acknowledges changes earlier, make it flush each line"));
-    buffered.load.notes.extend(note);
+        let note = "all of the output of --run arrived after its last file call, so only that moment had to be durable. If \
+                    it acknowledges changes earlier, make it flush each line";
+        buffered.load.notes.push(note.to_owned());
+    }
     Ok((buffered, false))
 }
 

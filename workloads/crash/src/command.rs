@@ -148,6 +148,12 @@ impl Subject for CommandSubject {
                 shell.quote(how)
             );
         }
+        // A check that rejects the first files, given all the output, relies on that output.
+        if let Some(why) = timeline.recording.load.late_output
+            && check(before)?.is_some()
+        {
+            return Ok(Some(format!("durability was not tested, because {why}")));
+        }
         let changes = timeline.calls.iter().filter(|(_, call)| !call.is_sync);
         let inodes = Vec::from_iter(BTreeSet::from_iter(changes.filter_map(|(_, call)| call.inode)));
         let mut damages = vec![

@@ -335,6 +335,7 @@ mod tests {
                     .iter()
                     .map(|it| (it.f, it.key.clone(), it.value.clone()))
                     .collect(),
+                results: Vec::new(),
                 again: Ok(again),
                 assertion: None,
             };

@@ -17,13 +17,16 @@ const SCRIPT: &str = "wwwwwwwmwwwwrwwwwmwwwmwwkwwwmwr";
 const GENERATED: usize = 1000;
 /// The most writes of the load, unless the user sets its size. The program checks all of them for each state.
 const WRITES: usize = 250;
+/// This many more are kept for the time after a recovery.
+const FURTHER: usize = 3;
 
 pub(super) struct Own {
     workload: Arc<OwnWorkload>,
     steps: Vec<Step>,
-    /// The keys of the steps.
+    /// The keys of the steps and of the further writes.
     keys: BTreeSet<String>,
     growth: Vec<Invocation>,
+    further: Vec<Invocation>,
     rule: OwnRule,
 }
 
@@ -41,12 +44,14 @@ impl Own {
             let (before, operations) = (writes.len(), program.generate(seed, from, GENERATED)?);
             let is_last = operations.len() < GENERATED;
             writes.extend(operations.into_iter().filter(is_write).map(invocation_of));
-            if is_last || writes.len() == before || writes.len() >= size {
+            if is_last || writes.len() == before || writes.len() >= size + FURTHER {
                 break;
             }
         }
-        let mut writes = writes.into_iter().take(size);
-        let mut keys = BTreeSet::new();
+        let mut further = writes.split_off(size.min(writes.len()));
+        further.truncate(FURTHER);
+        let mut writes = writes.into_iter();
+        let mut keys = BTreeSet::from_iter(further.iter().map(|it| it.key.clone()));
         let step = |letter| match letter {
             'm' => system
                 .operation
@@ -70,6 +75,7 @@ impl Own {
             steps,
             keys,
             growth: writes.collect(),
+            further,
             rule: OwnRule::new(workload.command.clone()),
             workload,
         })
@@ -97,6 +103,10 @@ impl Workload for Own {
             .map(invocation_of)
             .map(|read| (read.f, read.key, read.value))
             .collect())
+    }
+
+    fn further_writes(&self, _past: Past<'_>) -> Vec<Invocation> {
+        self.further.clone()
     }
 
     fn rule(&self) -> Rule<'_> {

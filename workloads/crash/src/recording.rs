@@ -52,6 +52,8 @@ pub(super) struct Load {
     pub(super) batches: Vec<Range<usize>>,
     /// The pieces of a command's standard output.
     pub(super) output: Vec<Vec<u8>>,
+    /// Why those pieces may have arrived later than the command has printed them, and what to do.
+    pub(super) late_output: Option<&'static str>,
     /// The moments at which the store was down, and after which it started with all of its writes.
     pub(super) restarts: Vec<Instant>,
     /// The part of the load that was added to make the store grow. What follows it is not explored.

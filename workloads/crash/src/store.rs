@@ -10,7 +10,7 @@ use nemesis::{FaultKind, Target};
 use ordeal_cluster::embedded_host::{NOT_RUNNING, RESET};
 use ordeal_cluster::{Boot, Client, Exerciser, Restartable, act};
 use ordeal_judge::Debt;
-use ordeal_judge::crash_state::{Observed, Read, Recovery, Unusable};
+use ordeal_judge::crash_state::{Observed, Read, Recovery, Seen, Unusable};
 use ordeal_model::{Clients, DUMP, Dump, Invocation, Outcome, System};
 use ordeal_runner::is_in_scope;
 use tokio::runtime::Runtime;
@@ -138,12 +138,18 @@ impl<'a> Store<'a> {
         }
         let first = self.open(reads, limit);
         let deadline = Instant::now() + limit;
-        let writes = if is_full {
+        let mut writes = if is_full || first.is_err() {
             Vec::new()
         } else {
             self.workload.further_writes(state.past)
         };
+        let is_own = self.workload.own_reads().is_some();
+        let mut results = Vec::new();
         let written = (first.clone()).and_then(|_| {
+            if is_own {
+                (writes, results) = self.write_once(&writes)?;
+                return Ok(());
+            }
             writes
                 .iter()
                 .try_for_each(|write| self.write_reliably(write, deadline))
@@ -154,17 +160,73 @@ impl<'a> Store<'a> {
             Ok(()) => self.cluster.start().map(|()| self.open(reads, limit))?,
             Err(unusable) => Err(unusable),
         };
-        self.kill(start, again.as_ref().err(), limit)?;
-        let assertion = logged_assertion(&self.cluster, self.system);
-        // A fork server would keep this log for the next state.
-        self.is_parked &= assertion.is_none();
-        let recovery = Recovery {
+        let mut recovery = Recovery {
             first,
             further: writes.into_iter().map(|it| (it.f, it.key, it.value)).collect(),
+            results,
             again,
-            assertion,
+            assertion: None,
         };
+        if self.workload.lag(self.system).is_some() {
+            self.await_background_work(state, &mut recovery, reads, limit)?;
+        }
+        self.kill(start, recovery.again.as_ref().err(), limit)?;
+        recovery.assertion = logged_assertion(&self.cluster, self.system);
+        // A fork server would keep this log for the next state.
+        self.is_parked &= recovery.assertion.is_none();
         Ok((recovery, is_refused))
+    }
+
+    /// Sends each of a user's own writes once, since it need not be safe to repeat. Returns those that were not refused,
+    /// and their results. Nothing follows a write whose outcome is unknown.
+    fn write_once(&mut self, writes: &[Invocation]) -> Result<(Vec<Invocation>, Vec<Value>), Unusable> {
+        let (mut sent, mut results) = (Vec::new(), Vec::new());
+        for write in writes {
+            match self.write(write) {
+                Outcome::Ok { value, .. } => {
+                    sent.push(write.clone());
+                    results.push(value.unwrap_or_default());
+                }
+                Outcome::Info { .. } => {
+                    sent.push(write.clone());
+                    break;
+                }
+                Outcome::Fail { .. } | Outcome::Mismatch { .. } => {}
+            }
+        }
+        self.require_running()?;
+        Ok((sent, results))
+    }
+
+    fn require_running(&self) -> Result<(), Unusable> {
+        self.cluster.exit().map_or(Ok(()), |(how, log)| {
+            Err(Unusable {
+                why: with_quote(how, log),
+                timed_out: false,
+                has_exited: true,
+            })
+        })
+    }
+
+    /// Repeats the second reads of `recovery` for at most `limit`, while only those break the rule.
+    fn await_background_work(
+        &mut self,
+        state: &CrashState<'_>,
+        recovery: &mut Recovery,
+        reads: &[Read],
+        limit: Duration,
+    ) -> Result<()> {
+        let promise = self.workload.promise(state.past, self.system.defaults.durability);
+        let deadline = Instant::now() + limit;
+        while recovery.again.is_ok() && Instant::now() < deadline {
+            let violation = promise.check(Seen::Recovery(recovery.clone().into()))?;
+            if violation.is_none_or(|it| !it.is_delayed) {
+                break;
+            }
+            std::thread::sleep(WATCH_PAUSE);
+            recovery.again = self.open(reads, limit);
+        }
+        Ok(())
     }
 
     /// The control of a refusal: whether a new store, without any crash, fails to take the further writes together with
@@ -422,13 +484,7 @@ impl<'a> Store<'a> {
                 Some(Err(error)) => Some(error),
                 None => None,
             };
-            if let Some((how, log)) = self.cluster.exit() {
-                return Err(Unusable {
-                    why: with_quote(how, log),
-                    timed_out: false,
-                    has_exited: true,
-                });
-            }
+            self.require_running()?;
             let Some(error) = error.filter(|_| Instant::now() < deadline) else {
                 return Err(Unusable {
                     why: format!("it did not serve in time: {last}"),

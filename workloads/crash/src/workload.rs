@@ -54,7 +54,7 @@ pub(super) trait Workload: Send + Sync {
     /// The operations that observe the state after `past`.
     fn reads(&self, past: Past<'_>) -> Result<Vec<Read>>;
 
-    /// The operations that follow a recovery after `past`. Each may be sent more than once.
+    /// The operations that follow a recovery after `past`. Each may be sent more than once, unless it is a user's own.
     fn further_writes(&self, _past: Past<'_>) -> Vec<Invocation> {
         Vec::new()
     }

@@ -129,6 +129,21 @@ fn stop_on_first_shortens_only_a_search_with_a_finding_and_without_known_bugs() 
 
 #[test]
 #[ignore = "needs FUSE"]
+fn own_workload_writes_after_a_recovery() {
+    let dir = folder();
+    let rule = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/cells.py");
+    let workload = format!("workload.cells.command = ['python3', '{rule}']");
+    let crash = |bug: &str| {
+        let system = journal(dir.path(), bug, &workload);
+        format!("crash --system {system} --workload cells --writes 24 --enough 0 --stop-on-first")
+    };
+    expect(dir.path(), &crash("none"), 0);
+    let out = expect(dir.path(), &crash("torn-tail"), 1);
+    assert!(out.contains("further writes"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn a_torn_tail_that_shows_only_after_further_writes_is_found() {
     let finding = finding(folder().path(), "torn-tail");
     assert!(
@@ -958,7 +973,8 @@ fn buffered_output_is_unbuffered_unless_that_changes_it() {
     let out = command(dir, &python(dir, source), check, &[], 1);
     assert!(out.contains("before the command prints \"new\""), "{out}");
     let reordered = python(dir, &format!("{source}; os.write(1, b'old\\n')"));
-    assert!(command(dir, &reordered, check, &[], 0).contains("durability was not tested"));
+    assert!(command(dir, &reordered, check, &[], 2).contains("durability was not tested"));
+    command(dir, &reordered, "grep -q old f", &[], 0);
 }
 
 #[test]
@@ -1071,6 +1087,23 @@ fn verdict_is_unknown_if_it_depends_on_unseen_calls() {
             "{out}"
         );
     }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn run_does_not_accuse_a_store_whose_syncfs_cannot_be_seen() {
+    let dir = folder();
+    let flags = "--workload register --nemesis power-failure --recovery 200ms..2s --time-limit 4s --rate 300 --seed 1";
+    let output = std::process::Command::new("python3")
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks/listener.py"))
+        .args([env!("CARGO_BIN_EXE_workloads"), "run", "--system"])
+        .arg(journal(dir.path(), "none", ""))
+        .args(flags.split(' '))
+        .env("ORDEAL_STORE", dir.path().join("store"))
+        .output();
+    let (exit, out, errors) = said(&output.expect("it runs"));
+    assert_eq!(exit, Some(2), "{out}{errors}");
+    assert!(out.contains("followed a power failure, but"), "{out}");
 }
 
 #[test]

@@ -56,7 +56,7 @@ use self::interruptible::Signal;
 pub use self::recovery::{Baseline, FEWEST_FAILURES, HAS_CONTROLS, lasting_errors, never_served};
 pub use self::self_checks::{FATAL_LOG, failed_check_in, is_about_io};
 use crate::analysis::metadata::RunMetadata;
-use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline, bypassed_links};
+use crate::analysis::{AnomalyRecord, Conduct, Coverage, Timeline, bypassed_links, disk_losses};
 use crate::logs;
 use crate::results::Results;
 use crate::verdict::checklist::Checklist;
@@ -170,6 +170,7 @@ impl Checked<'_> {
         if let Some(failure) = Breakage::of(history, verdict, conduct, timeline, &judgement.anomalies) {
             self.add_findings(&failure, &mut judgement);
             judgement.failure = Some(failure);
+            self.withhold_unseen_losses(&mut judgement.assessment);
             self.control_background_work(&mut judgement);
             self.control_addresses(&mut judgement);
             self.control_known_bug(&mut judgement);
@@ -177,6 +178,24 @@ impl Checked<'_> {
         let simulation = simulation::Record::read(self.run.dir)?.and_then(|it| it.failure);
         (judgement.assessment).add_doubts(simulation.map(|why| DoubtKind::SimulationFailed.because(why)));
         Ok(judgement)
+    }
+
+    /// Replaces each new finding that follows a loss of files by a doubt, if an unseen `sync` may have saved them.
+    fn withhold_unseen_losses(&self, assessment: &mut Assessment) {
+        let losses = disk_losses(self.run.history).into_iter();
+        let mut limits = losses.flat_map(|(_, loss)| loss.unmodelled);
+        let Some(limit) = limits.find(|it| it.starts_with(nemesis::disk::UNSEEN_SYNCS)) else {
+            return;
+        };
+        let needs_loss = |it: &mut Finding| it.known.is_none() && !it.circumstances.lost_files.is_empty();
+        let withheld = assessment.findings.extract_if(.., needs_loss);
+        let doubts = Vec::from_iter(withheld.map(|it| {
+            DoubtKind::Unconfirmed.because(format!(
+                "`{}` followed a power failure, but {limit}",
+                it.signature
+            ))
+        }));
+        assessment.add_doubts(doubts);
     }
 
     /// Adds the findings that need no counterexample, and the doubt about recovery.

@@ -22,7 +22,7 @@ use super::Shared;
 use super::fs::{UNNAMED, on_own_thread};
 use super::gate;
 use crate::backend::latch::Latch;
-use crate::disk::{self, Inode, PAGE, SyncScope};
+use crate::disk::{self, Inode, PAGE, SyncScope, UNSEEN_SYNCS};
 use crate::fault::{FileCall as Call, Side};
 use crate::os::process_tree::shown_thread;
 
@@ -182,8 +182,8 @@ impl Interceptor {
                 let why = unavailable(&error);
                 let mut state = shared.state.lock();
                 state.report(format!(
-                    "the simulated disk sees neither `sync`, `syncfs` nor the range of an `msync`, so a store may \
-                     seem to lose or keep data wrongly: {why}"
+                    "{UNSEEN_SYNCS} nor the range of an `msync`, so a store may seem to lose or keep data wrongly: \
+                     {why}"
                 ));
                 state.unseen.syncs = Some(why.clone());
                 state.unseen.ranges = Some(why);

@@ -135,7 +135,7 @@ impl Promise<'_> {
             Err(unusable) => {
                 Some(unusable.violation("opens, but not for further writes, a kill and another start"))
             }
-            Ok(again) => self.check_again(first, again, &recovery.further),
+            Ok(again) => self.check_again(first, again, recovery)?,
         };
         let delayed = delayed.map(|it| Violation {
             is_delayed: true,
@@ -144,19 +144,31 @@ impl Promise<'_> {
         Ok(delayed.or_else(|| recovery.assertion.as_ref()?.violation()))
     }
 
-    /// The store held `first`, acknowledged the `further` writes, was killed, and now holds `again`.
-    fn check_again(&self, first: &Observed, again: &Observed, further: &[Read]) -> Option<Violation> {
-        let mut violation = match self.rule {
-            Rule::KeyValue => {
-                let mut explanations =
-                    key_value::later_deviations(self.past, (first, again), further)?.into_iter();
-                explanations.try_fold(None, |_, it| self.violation(it).map(Some))??
-            }
-            // A user's writes need not be safe to repeat, so none was sent.
-            Rule::Own(_) => return None,
-            Rule::Dumps(_) => self.violation(dumps::later_deviation(first, again)?)?,
+    /// The store held `first`, took the further writes of `recovery`, was killed, and now holds `again`.
+    fn check_again(
+        &self,
+        first: &Observed,
+        again: &Observed,
+        recovery: &Recovery,
+    ) -> Result<Option<Violation>> {
+        let violation = match self.rule {
+            Rule::KeyValue => key_value::later_deviations(self.past, (first, again), &recovery.further)
+                .and_then(|all| {
+                    all.into_iter()
+                        .try_fold(None, |_, it| self.violation(it).map(Some))?
+                }),
+            // Its program cannot say which prefix of the writes the first start has kept.
+            Rule::Own(_) if self.durability != Durability::Acknowledged => None,
+            Rule::Own(rule) => (rule.later_objection(self.past, recovery, again)?)
+                .map(|it| Violation::new(Symptom::WrongData, it)),
+            Rule::Dumps(_) => dumps::later_deviation(first, again).and_then(|it| self.violation(it)),
         };
-        (violation.text).insert_str(0, "the store recovers, but after further writes and a kill, ");
-        Some(violation)
+        Ok(violation.map(|it| Violation {
+            text: format!(
+                "the store recovers, but after further writes and a kill, {}",
+                it.text
+            ),
+            ..it
+        }))
     }
 }

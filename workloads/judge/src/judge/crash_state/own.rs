@@ -10,7 +10,7 @@ use checker::{CheckOptions, ModelName, Verdict};
 use ordeal_model::notation::IS_FINAL;
 use ordeal_model::{Invocation, ProgramCommand};
 
-use super::{Deviation, Observed, Past};
+use super::{Deviation, Observed, Past, Recovery};
 use crate::rule::MutationTest;
 
 /// The time limit of the rule's mutation test.
@@ -48,9 +48,29 @@ impl OwnRule {
         (done, sent): (usize, usize),
         recovered: &Observed,
     ) -> Result<Option<String>> {
-        let history = history(past, (done, sent), recovered)?;
+        self.check(&history(writes(past, (done, sent)), recovered)?)
+    }
+
+    /// Why the store may not hold `again` after the further writes of `recovery`, if it may not.
+    pub(super) fn later_objection(
+        &self,
+        past: Past<'_>,
+        recovery: &Recovery,
+        again: &Observed,
+    ) -> Result<Option<String>> {
+        let mut writes = writes(past, (past.acknowledged, past.writes.len()));
+        for (place, (f, key, value)) in recovery.further.iter().enumerate() {
+            writes.push((
+                Invocation::new(f, key, value.clone()),
+                recovery.results.get(place),
+            ));
+        }
+        self.check(&history(writes, again)?)
+    }
+
+    fn check(&self, history: &History) -> Result<Option<String>> {
         match self
-            .with_program(|program| program.check(&history, &CheckOptions::default()))?
+            .with_program(|program| program.check(history, &CheckOptions::default()))?
             .verdict
         {
             Verdict::Illegal(found) => Ok(Some(found.sentence)),
@@ -89,15 +109,24 @@ impl OwnRule {
             only_final: true,
             is_interrupted: &|| false,
         };
-        let history = history(past, (past.acknowledged, past.writes.len()), found)?;
+        let history = history(writes(past, (past.acknowledged, past.writes.len())), found)?;
         Ok(test.run(&history)?.doubt)
     }
 }
 
-/// The first `sent` writes, of which the first `done` succeeded, and then the final reads that found `recovered`.
-fn history(past: Past<'_>, (done, sent): (usize, usize), recovered: &Observed) -> Result<History> {
-    let writes = (past.writes[..sent].iter().enumerate())
-        .map(|(place, write)| (write, past.results.get(place).filter(|_| place < done), false));
+/// A write, with its result if it has succeeded.
+type Write<'a> = (Invocation, Option<&'a Value>);
+
+/// The first `sent` writes, of which the first `done` succeeded.
+fn writes(past: Past<'_>, (done, sent): (usize, usize)) -> Vec<Write<'_>> {
+    (past.writes[..sent].iter().enumerate())
+        .map(|(place, write)| (write.clone(), past.results.get(place).filter(|_| place < done)))
+        .collect()
+}
+
+/// The `writes`, and then the final reads that found `recovered`.
+fn history(writes: Vec<Write<'_>>, recovered: &Observed) -> Result<History> {
+    let writes = writes.iter().map(|(write, result)| (write, *result, false));
     let reads = Vec::from_iter(
         recovered
             .iter()

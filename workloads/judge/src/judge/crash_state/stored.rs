@@ -60,6 +60,8 @@ enum StoredSeen {
     Recovery {
         first: Result<StoredReads, Unusable>,
         further: Vec<StoredRead>,
+        #[serde(default)]
+        results: Vec<Json>,
         again: Result<StoredReads, Unusable>,
         assertion: Option<Failure>,
     },
@@ -99,6 +101,7 @@ impl From<&Seen> for StoredSeen {
             Seen::Recovery(it) => Self::Recovery {
                 first: opening(&it.first),
                 further: it.further.iter().map(store_read).collect(),
+                results: it.results.iter().map(Value::to_json).collect(),
                 again: opening(&it.again),
                 assertion: it.assertion.clone(),
             },
@@ -117,12 +120,14 @@ impl From<StoredSeen> for Seen {
             StoredSeen::Recovery {
                 first,
                 further,
+                results,
                 again,
                 assertion,
             } => {
                 let recovery = Recovery {
                     first: first.map(load_reads),
                     further: further.into_iter().map(load_read).collect(),
+                    results: results.into_iter().map(Value::from).collect(),
                     again: again.map(load_reads),
                     assertion,
                 };
