@@ -1,5 +1,8 @@
 //! The built-in load: sets, appends, deletes, swaps and transactions on a few keys, with values that cross pages.
 
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
 use anyhow::Result;
 use checker::history::Value;
 use ordeal_judge::crash_state::{Past, Read, Rule};
@@ -33,6 +36,7 @@ pub(super) struct KeyValue {
     /// Whether values may be strings, and so large.
     has_strings: bool,
     operations: Vec<String>,
+    is_sampling: AtomicBool,
 }
 
 impl KeyValue {
@@ -41,6 +45,7 @@ impl KeyValue {
             seed,
             has_strings: system.has_strings(),
             operations: system.operation.keys().cloned().collect(),
+            is_sampling: AtomicBool::new(true),
         }
     }
 
@@ -99,6 +104,19 @@ impl KeyValue {
     }
 }
 
+/// The keys of `past` other than [`KEYS`], oldest first.
+fn added_keys(past: Past<'_>) -> Vec<&str> {
+    let keys = past.writes.iter().map(|write| write.key.as_str());
+    keys.filter(|key| !key.is_empty() && !KEYS.contains(key))
+        .collect()
+}
+
+/// The reads of [`KEYS`] and of the `added` ones.
+fn reads_with<'a>(added: impl Iterator<Item = &'a &'a str>) -> Vec<Read> {
+    let keys = KEYS.into_iter().chain(added.copied());
+    keys.map(|key| ("get", key.to_owned(), Value::Nil)).collect()
+}
+
 impl Workload for KeyValue {
     fn steps(&self) -> Vec<Step> {
         let (mut rng, mut turns) = (self.rng(0), 0..);
@@ -143,12 +161,22 @@ impl Workload for KeyValue {
     }
 
     fn reads(&self, past: Past<'_>) -> Result<Vec<Read>> {
-        let keys = past.writes.iter().map(|write| write.key.as_str());
-        let added = Vec::from_iter(keys.filter(|key| !key.is_empty() && !KEYS.contains(key)));
+        let added = added_keys(past);
+        if !self.is_sampling.load(Relaxed) {
+            return Ok(reads_with(added.iter()));
+        }
         let (older, newest) = added.split_at(added.len().saturating_sub(SAMPLE));
         let older = older.iter().step_by(older.len().div_ceil(SAMPLE).max(1));
-        let keys = KEYS.iter().chain(older).chain(newest);
-        Ok(keys.map(|key| ("get", (*key).to_owned(), Value::Nil)).collect())
+        Ok(reads_with(older.chain(newest)))
+    }
+
+    fn all_reads(&self, past: Past<'_>) -> Option<Vec<Read>> {
+        let added = added_keys(past);
+        (added.len() > 2 * SAMPLE).then(|| reads_with(added.iter()))
+    }
+
+    fn stop_sampling(&self) {
+        self.is_sampling.store(false, Relaxed);
     }
 
     fn further_writes(&self, past: Past<'_>) -> Vec<Invocation> {

@@ -1,6 +1,6 @@
 //! The load of a user's own workload: its first writes, judged by its program together with its final operations.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
@@ -17,8 +17,9 @@ const SCRIPT: &str = "wwwwwwwmwwwwrwwwwmwwwmwwkwwwmwr";
 const GENERATED: usize = 1000;
 /// The most writes of the load, unless the user sets its size. The program checks all of them for each state.
 const WRITES: usize = 250;
-/// This many more are kept for the time after a recovery.
-const FURTHER: usize = 3;
+/// A recovery is followed by this many writes of each function, from among the next `RESERVE` after the load.
+const FURTHER: usize = 2;
+const RESERVE: usize = 250;
 
 pub(super) struct Own {
     workload: Arc<OwnWorkload>,
@@ -44,12 +45,18 @@ impl Own {
             let (before, operations) = (writes.len(), program.generate(seed, from, GENERATED)?);
             let is_last = operations.len() < GENERATED;
             writes.extend(operations.into_iter().filter(is_write).map(invocation_of));
-            if is_last || writes.len() == before || writes.len() >= size + FURTHER {
+            if is_last || writes.len() == before || writes.len() >= size + RESERVE {
                 break;
             }
         }
         let mut further = writes.split_off(size.min(writes.len()));
-        further.truncate(FURTHER);
+        further.truncate(RESERVE);
+        let mut counts = BTreeMap::<&str, usize>::new();
+        further.retain(|write| {
+            let count = counts.entry(write.f).or_default();
+            *count += 1;
+            *count <= FURTHER
+        });
         let mut writes = writes.into_iter();
         let mut keys = BTreeSet::from_iter(further.iter().map(|it| it.key.clone()));
         let step = |letter| match letter {

@@ -129,6 +129,12 @@ pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -
             bail!(why);
         }
     }
+    recorder.store.cluster.kill()?;
+    recorder.load.assertion = failed_check(&recorder.store.cluster, recorder.store.system);
+    let traces = recorder.store.cluster.take_traces();
+    if rerun.is_none() && recorder.load.failure.is_none() {
+        recorder.read_all_keys()?;
+    }
     let Recorder {
         monitor, mut load, ..
     } = recorder;
@@ -149,9 +155,7 @@ pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -
         let failure = "the store acknowledged no write; check the system file with `workloads doctor`";
         load.failure.get_or_insert(failure.to_owned());
     }
-    store.cluster.kill()?;
-    load.assertion = failed_check(&store.cluster, store.system);
-    Recording::new(store.cluster.take_traces(), dirs, load)
+    Recording::new(traces, dirs, load)
 }
 
 /// Repeats the load of `first` with one client, until shortly after the injection.
@@ -316,6 +320,24 @@ impl Recorder<'_, '_> {
     fn read(&mut self) -> Result<Result<Observed, Unusable>> {
         let reads = self.store.workload.reads(self.past())?;
         Ok(self.store.open(&reads, self.store.system.ready_within()))
+    }
+
+    /// Starts the store once more, and reads the keys that a state's sample omits. If one is wrong, each state gets all reads.
+    fn read_all_keys(&mut self) -> Result<()> {
+        let Some(reads) = self.store.workload.all_reads(self.past()) else {
+            return Ok(());
+        };
+        self.store.cluster.start()?;
+        let found = self.store.open(&reads, self.store.system.ready_within());
+        self.store.cluster.kill()?;
+        if let Ok(found) = found
+            && self
+                .objection(&found, self.store.system.defaults.durability)?
+                .is_some()
+        {
+            self.store.workload.stop_sampling();
+        }
+        Ok(())
     }
 
     /// How `state` breaks `promise` after the writes so far, if it does.
@@ -578,11 +600,17 @@ impl Recorder<'_, '_> {
                     Some(ErrorCode::Unmatched) => {
                         ". If such a write has no effect, give that response the outcome `fail`"
                     }
+                    _ if self.store.system.client.is_some() => {
+                        ". If such a write has no effect, make the client report `fail`"
+                    }
                     _ => "",
                 };
                 load.failure = Some(format!("the outcome of a `{f}` is unknown: {error}{advice}"));
             }
             refusal => {
+                if matches!(refusal, Outcome::Fail { .. }) {
+                    load.refused_functions.insert(f);
+                }
                 let note = format!("the store refused a `{f}` of the load: {}", error_of(&refusal));
                 if load.notes.len() < REFUSALS && !load.notes.contains(&note) {
                     load.notes.push(note);

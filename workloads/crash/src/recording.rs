@@ -66,6 +66,8 @@ pub(super) struct Load {
     pub(super) failed_stop: Option<String>,
     /// The script's writes that the store refused however often they were sent.
     pub(super) refusals: Vec<Refusal>,
+    /// The functions of all writes that failed.
+    pub(super) refused_functions: std::collections::BTreeSet<&'static str>,
     /// Whether a command was killed at its time limit.
     pub(super) timed_out: bool,
     /// What the store served wrongly after a restart or a disk error. Its files may still be intact.

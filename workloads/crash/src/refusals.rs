@@ -1,5 +1,7 @@
 //! What the writes that a single store has refused mean for a pass. No crash state can test such a write.
 
+use std::collections::BTreeMap;
+
 use ordeal_model::probe::is_create;
 use ordeal_model::{Doubt, DoubtKind, Invocation};
 
@@ -45,6 +47,17 @@ pub(super) fn doubts(load: &Load) -> Vec<(&'static str, Doubt)> {
     doubts.sort_by_key(|(name, _)| *name);
     doubts.dedup_by_key(|(name, _)| *name);
     doubts
+}
+
+/// Describes a function that `load` never saw refused, but that was `unserved` after a recovery.
+pub(super) fn after_recovery(load: &Load, unserved: &BTreeMap<&'static str, String>) -> Option<String> {
+    let has_always_worked =
+        |f: &str| load.writes.iter().any(|it| it.f == f) && !load.refused_functions.contains(f);
+    let (f, error) = unserved.iter().find(|(f, _)| has_always_worked(f))?;
+    Some(format!(
+        "`{f}` always worked in the load, but not after a recovery: {error}. If the store is still starting then, make \
+         [ready] wait for that. If the operation may be refused, give that response the outcome `mismatch`"
+    ))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Talks to a store that has just started: waits for it, reads it and writes to it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -50,6 +51,8 @@ pub(super) struct Store<'a> {
     pub(super) actions: &'a [String],
     /// The error of the last request of `[exercise]` that was refused.
     pub(super) refusal: parking_lot::Mutex<Option<String>>,
+    /// The user's own functions of which every write failed after the last recovery, each with its error.
+    pub(super) unserved: BTreeMap<&'static str, String>,
     /// The member that gets the next request.
     place: usize,
     /// The failed attempts since this was last reset.
@@ -86,6 +89,7 @@ impl<'a> Store<'a> {
             exerciser: None,
             actions: &[],
             refusal: parking_lot::Mutex::default(),
+            unserved: BTreeMap::new(),
             runtime,
             place: 0,
             failures: 0,
@@ -145,6 +149,7 @@ impl<'a> Store<'a> {
         };
         let is_own = self.workload.own_reads().is_some();
         let mut results = Vec::new();
+        self.unserved.clear();
         let written = (first.clone()).and_then(|_| {
             if is_own {
                 (writes, results) = self.write_once(&writes)?;
@@ -177,25 +182,29 @@ impl<'a> Store<'a> {
         Ok((recovery, is_refused))
     }
 
-    /// Sends each of a user's own writes once, since it need not be safe to repeat. Returns those that were not refused,
-    /// and their results. Nothing follows a write whose outcome is unknown.
+    /// Sends each of a user's own writes once, since it need not be safe to repeat. Returns the indeterminate ones, and then
+    /// the acknowledged ones with their results.
     fn write_once(&mut self, writes: &[Invocation]) -> Result<(Vec<Invocation>, Vec<Value>), Unusable> {
-        let (mut sent, mut results) = (Vec::new(), Vec::new());
+        let (mut open, mut done, mut results) = (Vec::new(), Vec::new(), Vec::new());
+        let mut served = BTreeSet::new();
         for write in writes {
             match self.write(write) {
                 Outcome::Ok { value, .. } => {
-                    sent.push(write.clone());
+                    served.insert(write.f);
+                    done.push(write.clone());
                     results.push(value.unwrap_or_default());
                 }
-                Outcome::Info { .. } => {
-                    sent.push(write.clone());
-                    break;
+                Outcome::Mismatch { .. } => _ = served.insert(write.f),
+                Outcome::Fail { error } => _ = self.unserved.insert(write.f, error),
+                Outcome::Info { error } => {
+                    self.unserved.insert(write.f, error);
+                    open.push(write.clone());
                 }
-                Outcome::Fail { .. } | Outcome::Mismatch { .. } => {}
             }
+            self.require_running()?;
         }
-        self.require_running()?;
-        Ok((sent, results))
+        self.unserved.retain(|f, _| !served.contains(f));
+        Ok(([open, done].concat(), results))
     }
 
     fn require_running(&self) -> Result<(), Unusable> {

@@ -1,6 +1,6 @@
 //! A store as the subject: it is started on each state, and its workload checks what it has recovered.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -25,6 +25,7 @@ use super::key_value::KeyValue;
 use super::own::Own;
 use super::record::{Size, record, record_with};
 use super::recording::{CrashState, Recording};
+use super::refusals;
 use super::saved::{SavedWorkload, Source};
 use super::store::Store;
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
@@ -63,6 +64,8 @@ pub(super) struct SystemSubject {
     /// The disks before the store's first start.
     empty: OnceLock<Vec<Image>>,
     room: Mutex<Room>,
+    /// The user's own functions that did not work after some recovery, each with its error.
+    unserved: Mutex<BTreeMap<&'static str, String>>,
     doubt: Mutex<Option<String>>,
 }
 
@@ -231,6 +234,9 @@ impl SystemSubject {
             }
             _ => Box::new(KeyValue::new(&system, args.seed)),
         };
+        if replayed.is_some() {
+            workload.stop_sampling();
+        }
         Ok(Self {
             source: Source {
                 system: system_name,
@@ -260,6 +266,7 @@ impl SystemSubject {
             lag: OnceLock::new(),
             empty: OnceLock::new(),
             room: Mutex::default(),
+            unserved: Mutex::default(),
             doubt: Mutex::default(),
         })
     }
@@ -374,8 +381,9 @@ impl Subject for SystemSubject {
         Ok(files)
     }
 
-    fn doubt(&self, _: Place<'_>, _: &Timeline<'_>, _: bool) -> Result<Option<String>> {
-        Ok(self.lag().or_else(|| self.doubt.lock().clone()))
+    fn doubt(&self, _: Place<'_>, timeline: &Timeline<'_>, _: bool) -> Result<Option<String>> {
+        let unserved = || refusals::after_recovery(&timeline.recording.load, &self.unserved.lock());
+        Ok(self.lag().or_else(unserved).or_else(|| self.doubt.lock().clone()))
     }
 
     fn lag(&self) -> Option<String> {
@@ -440,6 +448,9 @@ impl StoreTester<'_> {
     ) -> Result<Recovery> {
         let is_full = self.subject.room.lock().is_full(state.past.writes.len());
         let (recovery, is_refused) = self.store.recover(state, (reads, is_full), limit, start)?;
+        if state.past.acknowledged > 0 && recovery.again.is_ok() {
+            self.subject.unserved.lock().append(&mut self.store.unserved);
+        }
         if is_refused && self.may_be_full(state)? {
             return Ok(self.store.recover(state, (reads, true), limit, start)?.0);
         }

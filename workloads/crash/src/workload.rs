@@ -54,6 +54,14 @@ pub(super) trait Workload: Send + Sync {
     /// The operations that observe the state after `past`.
     fn reads(&self, past: Past<'_>) -> Result<Vec<Read>>;
 
+    /// The reads of all keys, if [`Self::reads`] has only a sample of them.
+    fn all_reads(&self, _past: Past<'_>) -> Option<Vec<Read>> {
+        None
+    }
+
+    /// Makes [`Self::reads`] return those from now on.
+    fn stop_sampling(&self) {}
+
     /// The operations that follow a recovery after `past`. Each may be sent more than once, unless it is a user's own.
     fn further_writes(&self, _past: Past<'_>) -> Vec<Invocation> {
         Vec::new()

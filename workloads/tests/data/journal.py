@@ -6,7 +6,7 @@ import os
 import sys
 import time
 
-from ordeal_client import Client, serve
+from ordeal_client import Client, Fail, serve
 
 os.chdir(sys.argv[1])
 bug = sys.argv[2]
@@ -51,6 +51,8 @@ class Journal(Client):
         return value[:100] if bug == "truncates" and isinstance(value, str) else value
 
     def set(self, key, value):
+        if bug == "read-only-after-tear" and whole != text:
+            raise Fail("the log was torn")
         state[key] = value
         if bug in ("buffered", "buffered-and-empties-snapshot"):
             return
@@ -61,6 +63,9 @@ class Journal(Client):
             os.ftruncate(log, 0)
             os.write(log, json.dumps(state).encode() + b"\n")
             os.fsync(log)
+        if bug == "drops-a-key" and len(state) == 50 and "k10030" in state:
+            del state["k10030"]
+            self.other(None)
         if bug == "late-unsynced-snapshot" and os.fstat(log).st_size > 100_000:
             self.other(None)
 

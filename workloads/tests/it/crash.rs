@@ -140,6 +140,20 @@ fn own_workload_writes_after_a_recovery() {
     expect(dir.path(), &crash("none"), 0);
     let out = expect(dir.path(), &crash("torn-tail"), 1);
     assert!(out.contains("further writes"), "{out}");
+    let out = expect(dir.path(), &crash("read-only-after-tear"), 2);
+    assert!(out.contains("but not after a recovery"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn lost_key_outside_the_sample_is_found_and_replays() {
+    let dir = folder();
+    let system = journal(dir.path(), "drops-a-key", "");
+    let flags = "--writes 200 --enough 0 --stop-on-first";
+    expect(dir.path(), &format!("crash --system {system} {flags}"), 1);
+    let finding = &results(dir.path())["findings"][0]["folder"];
+    let replay = format!("crash --replay {}", finding.as_str().expect("a path"));
+    expect(dir.path(), &replay, 1);
 }
 
 #[test]

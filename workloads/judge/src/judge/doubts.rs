@@ -37,7 +37,7 @@ pub(super) fn stopped_serving(history: &History, conduct: &Conduct) -> Option<Do
         (of_writes.map(|it| ("write", it))).or_else(|| functions().into_iter().find_map(of_function))?;
     Some(DoubtKind::Unrecovered.because(format!(
         "no {what} succeeded from {} to the end of the load: {}. The store has a limit, is overloaded, or has a bug \
-         that needs no fault. See its logs",
+         that needs no fault. See its logs, and raise the limit, or lower --rate or --ops-per-key",
         ending.last_success, ending.error
     )))
 }

@@ -59,11 +59,10 @@ impl OwnRule {
         again: &Observed,
     ) -> Result<Option<String>> {
         let mut writes = writes(past, (past.acknowledged, past.writes.len()));
-        for (place, (f, key, value)) in recovery.further.iter().enumerate() {
-            writes.push((
-                Invocation::new(f, key, value.clone()),
-                recovery.results.get(place),
-            ));
+        let open = recovery.further.len().saturating_sub(recovery.results.len());
+        let results = std::iter::repeat_n(None, open).chain(recovery.results.iter().map(Some));
+        for ((f, key, value), result) in recovery.further.iter().zip(results) {
+            writes.push((Invocation::new(f, key, value.clone()), result));
         }
         self.check(&history(writes, again)?)
     }

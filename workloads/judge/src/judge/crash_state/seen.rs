@@ -44,7 +44,7 @@ pub struct Recovery {
     pub first: Opening,
     /// The writes that followed. There are none if the store has no room for them even without a crash.
     pub further: Vec<Read>,
-    /// With a user's own workload, what those writes returned. A last write without a result is indeterminate.
+    /// With a user's own workload, what the last of those writes returned. The earlier ones are indeterminate.
     pub results: Vec<Value>,
     /// The start after those writes and a kill.
     pub again: Opening,

@@ -53,7 +53,8 @@ impl Baseline<'_> {
         match self {
             Self::Control(Some(Contrast::Skipped)) | Self::SameRequest => None,
             Self::NoFaults => Some(
-                "The store has a limit, is overloaded, or has a bug that needs no fault. See its logs"
+                "The store has a limit, is overloaded, or has a bug that needs no fault. See its logs, and raise the \
+                 limit, or lower --rate or --ops-per-key"
                     .to_owned(),
             ),
             Self::Control(Some(Contrast::Finished {
