@@ -322,7 +322,8 @@ impl Recorder<'_, '_> {
         Ok(self.store.open(&reads, self.store.system.ready_within()))
     }
 
-    /// Starts the store once more, and reads the keys that a state's sample omits. If one is wrong, each state gets all reads.
+    /// Starts the store once more, and reads the keys that a state's sample omits. If one is wrong, no key and no
+    /// crash point is skipped any more.
     fn read_all_keys(&mut self) -> Result<()> {
         let Some(reads) = self.store.workload.all_reads(self.past()) else {
             return Ok(());
@@ -331,11 +332,11 @@ impl Recorder<'_, '_> {
         let found = self.store.open(&reads, self.store.system.ready_within());
         self.store.cluster.kill()?;
         if let Ok(found) = found
-            && self
-                .objection(&found, self.store.system.defaults.durability)?
-                .is_some()
+            && let Some(why) = self.objection(&found, self.store.system.defaults.durability)?
         {
             self.store.workload.stop_sampling();
+            self.load.growth = None;
+            self.load.failure = Some(format!("after its last restart, {why}"));
         }
         Ok(())
     }
