@@ -4,6 +4,7 @@
 //!
 //! Of the submodules, only `live.rs` does I/O. It has the driver's interpreter perform the faults.
 
+mod effects;
 mod live;
 pub(super) mod load;
 mod options;

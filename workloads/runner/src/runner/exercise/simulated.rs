@@ -58,6 +58,8 @@ pub(super) enum Bug {
     ForgetsOldData,
     /// After a fault, `set` is refused on a key whose last write was a `set`.
     RefusesOverwrites,
+    /// After a fault, every node accepts writes and ignores them.
+    IgnoresWrites,
 }
 
 /// Behaviors that are allowed in a correct store, and must not cause a finding.
@@ -198,7 +200,7 @@ impl Simulated {
 
     fn state(&self, node: usize, writes: &mut dyn Iterator<Item = &Write>) -> State {
         let mut state = State::new();
-        for write in writes {
+        for write in writes.filter(|it| it.faults == 0 || !self.bugs.contains(&Bug::IgnoresWrites)) {
             let [op, key, word] = [0, 1, 2].map(|it| write.words[it].as_str());
             let is_mangled = self.bugs.iter().any(|bug| match *bug {
                 Bug::Mangles(own, end) => write.faults < self.faults && own == op && word.ends_with(end),

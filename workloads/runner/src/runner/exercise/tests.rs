@@ -477,3 +477,16 @@ fn run_is_unknown_if_most_requests_never_take_effect() {
         assert!(verdict.passes() == passes && doubt != passes, "{verdict:?}");
     }
 }
+
+#[test]
+fn writes_that_every_node_ignores_after_a_fault_prevent_a_pass() {
+    for nodes in [1, 3] {
+        let verdict = run(
+            Simulated::new(nodes, Quirks::default(), vec![Bug::IgnoresWrites]),
+            &[],
+            1,
+        );
+        let is_doubted = verdict.doubts.iter().any(|it| it.contains("leave no key"));
+        assert!(is_doubted, "{verdict:?}");
+    }
+}
