@@ -7,7 +7,7 @@ use ordeal_model::{IDLE, Request, Round, abridged};
 use super::round::Exerciser;
 use super::testbed::Testbed;
 
-/// The most sequences that are repeated.
+/// The most distinct sequences that are repeated.
 const REPEATED: usize = 10;
 /// A random request may empty its key, so a single sequence without an effect shows nothing.
 const FEWEST_IGNORED: usize = 2;
@@ -33,8 +33,10 @@ impl<T: Testbed> Exerciser<T> {
         if effective.len() < FEWEST_IGNORED {
             return Ok(());
         }
+        // A store may ignore only a few writes, so the round is as large as any other.
+        let count = self.options.sequences.max(effective.len());
         let round = Round {
-            sequences: effective,
+            sequences: effective.into_iter().cycle().take(count).collect(),
             ..Round::default()
         };
         self.play(&round, IDLE.max(self.options.settle)).await?;
