@@ -599,7 +599,8 @@ impl Recorder<'_, '_> {
             Outcome::Info { error } => {
                 let advice = match ErrorCode::of(&error) {
                     Some(ErrorCode::Unmatched) => {
-                        ". If such a write has no effect, give that response the outcome `fail`"
+                        ". If such a write has no effect, give that response the outcome `fail`. Otherwise use a load that \
+                         goes on, such as --workload register"
                     }
                     _ if self.store.system.client.is_some() => {
                         ". If such a write has no effect, make the client report `fail`"

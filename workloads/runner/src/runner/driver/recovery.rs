@@ -165,6 +165,20 @@ impl Driver<'_> {
         }
     }
 
+    /// Audits before a scenario's restart, which would repair a stuck function, if every node has long been serving and
+    /// some requests still fail. Any other audit would change the timing that the scenario asks for.
+    pub(super) async fn audit_if_stuck(&mut self) {
+        let is_stuck = {
+            let auditor = self.run.steering.auditor();
+            let had_time = (auditor.healed())
+                .is_some_and(|at| self.run.recorder.now().0 >= at.0 + (2 * CATCH_UP).as_nanos() as u64);
+            had_time && auditor.has_every_node_served() && auditor.has_resumed_in_part()
+        };
+        if is_stuck {
+            self.audit_and_resume().await;
+        }
+    }
+
     /// Pauses the load for an audit, if the system must have recovered. Returns whether it passed one.
     pub(super) async fn audit(&mut self) -> bool {
         if self.stopped() || !self.is_calm() || self.run.observer.acknowledged() == 0 {

@@ -16,6 +16,9 @@ use super::testbed::Testbed;
 /// request's different witnesses in turn.
 const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(5));
 
+/// How often accepted sequences are sent in search of a suspect's error. Only some keys may get it.
+const PRECEDENT_TRIES: usize = 10;
+
 impl<T: Testbed> Exerciser<T> {
     /// Sends probes until each unconfirmed request of `scope` has been accepted again. Reports the requests that are
     /// still refused at the recovery limit, which starts again whenever a refused request recovers.
@@ -82,7 +85,7 @@ impl<T: Testbed> Exerciser<T> {
                 let on_new_keys = self.repeat(None, &sequence).await?;
                 is_contradicted = on_new_keys.is_some_and(|it| it.outcome == Outcome::Ok);
             }
-            for precedent in &suspect.precedents {
+            for precedent in suspect.precedents.iter().cycle().take(PRECEDENT_TRIES) {
                 if !is_contradicted {
                     let again = self.repeat(None, precedent).await?;
                     is_contradicted = again.is_some_and(|it| suspect.recurs_in(&it));

@@ -295,7 +295,11 @@ impl<T: Testbed> Exerciser<T> {
                         let lasted = self.testbed.now() - started;
                         return Err(self.give_up(&name, &Failing::Dump, &error, lasted));
                     }
-                    Err(error) => obstacle = Some(format!("the dump of {name} fails: {error:.300}")),
+                    Err(error) => {
+                        obstacle = Some(format!(
+                            "the dump of {name} fails: {error:.300}. If it fails only now and then, dump with a command that retries"
+                        ))
+                    }
                     Ok(Some(change)) if stable_since.is_some() => {
                         own_changes += usize::from(node == self.writer && follows_requests);
                         obstacle = Some(change.advice());

@@ -112,6 +112,13 @@ impl Driver<'_> {
                         .map_or(Ok(()), |it| Err((it, LOAD_ENDED.to_owned())));
                 }
                 self.announce_extension(self.now());
+                let restarts = matches!(
+                    step.verb,
+                    Verb::Kill(_) | Verb::Stop(_) | Verb::PowerFailure(_) | Verb::Restart(_)
+                );
+                if restarts && !step.options.optional && stage.active.is_empty() {
+                    self.audit_if_stuck().await;
+                }
                 self.watch_logs(stage, &script.steps[place..]).await;
                 let chosen = self.perform(stage, step).await;
                 self.measure_takeover(stage, step, &chosen);

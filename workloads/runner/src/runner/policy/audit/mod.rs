@@ -175,6 +175,11 @@ impl Auditor {
         self.traffic.has_resumed_in_part(self.options.nodes.len())
     }
 
+    /// Whether each node has served a request since the last fault.
+    pub(crate) fn has_every_node_served(&self) -> bool {
+        (0..self.options.nodes.len()).all(|node| self.traffic.is_serving(node))
+    }
+
     pub(crate) fn is_auditing(&self) -> bool {
         self.round.is_some()
     }

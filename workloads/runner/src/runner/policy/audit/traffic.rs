@@ -135,6 +135,12 @@ impl Traffic {
         }
     }
 
+    /// Whether the latest response of `node` to some function was no failure.
+    pub(super) fn is_serving(&self, node: usize) -> bool {
+        let mut replies = self.functions.values().filter_map(|it| it.latest.get(&node));
+        replies.any(|it| !it.is_failure())
+    }
+
     /// Keeps a request of the load as a sample of its function.
     pub(super) fn sample(&mut self, response: &Response<'_>) {
         let recent = &mut self.functions.entry(response.function).or_default().recent;
