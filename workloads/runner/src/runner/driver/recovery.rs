@@ -165,15 +165,10 @@ impl Driver<'_> {
         }
     }
 
-    /// Audits before a scenario's restart, which would repair a stuck function, if every node has long been serving and
-    /// some requests still fail. Any other audit would change the timing that the scenario asks for.
+    /// Audits before a scenario's restart, which would repair a stuck function, if the load has seen signs of one. Any other
+    /// audit would change the timing that the scenario asks for.
     pub(super) async fn audit_if_stuck(&mut self) {
-        let is_stuck = {
-            let auditor = self.run.steering.auditor();
-            let had_time = (auditor.healed())
-                .is_some_and(|at| self.run.recorder.now().0 >= at.0 + (2 * CATCH_UP).as_nanos() as u64);
-            had_time && auditor.has_every_node_served() && auditor.has_resumed_in_part()
-        };
+        let is_stuck = self.run.steering.auditor().may_be_stuck();
         if is_stuck {
             self.audit_and_resume().await;
         }

@@ -116,12 +116,16 @@ impl Driver<'_> {
                     step.verb,
                     Verb::Kill(_) | Verb::Stop(_) | Verb::PowerFailure(_) | Verb::Restart(_)
                 );
-                if restarts && !step.options.optional && stage.active.is_empty() {
+                if restarts && !step.options.optional && stage.is_calm() {
                     self.audit_if_stuck().await;
                 }
                 self.watch_logs(stage, &script.steps[place..]).await;
                 let chosen = self.perform(stage, step).await;
                 self.measure_takeover(stage, step, &chosen);
+                if !step.options.optional && stage.is_calm() {
+                    // This tells the audit that the load's failures count from now on.
+                    self.observe();
+                }
                 match chosen {
                     _ if step.options.optional => {}
                     Ok(_) => record_step(&self.run, script, number, step, &chosen),

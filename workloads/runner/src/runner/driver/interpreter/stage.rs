@@ -99,6 +99,11 @@ pub(super) struct Action {
 }
 
 impl Stage {
+    /// Whether no fault, point or action can hinder the store.
+    pub(super) fn is_calm(&self) -> bool {
+        self.active.is_empty() && self.armed.is_empty() && self.action.is_none()
+    }
+
     /// The stage of a few steps that share one seed, and that the end of the load does not cut short.
     pub(in crate::runner::driver) fn seeded(seed: u64) -> Self {
         Self {

@@ -175,9 +175,10 @@ impl Auditor {
         self.traffic.has_resumed_in_part(self.options.nodes.len())
     }
 
-    /// Whether each node has served a request since the last fault.
-    pub(crate) fn has_every_node_served(&self) -> bool {
-        (0..self.options.nodes.len()).all(|node| self.traffic.is_serving(node))
+    /// Whether every node is back since the last fault, but some requests get new errors.
+    pub(crate) fn may_be_stuck(&self) -> bool {
+        let is_back = (0..self.options.nodes.len()).all(|node| self.traffic.is_serving(node));
+        is_back && self.traffic.has_new_error && self.has_resumed_in_part()
     }
 
     pub(crate) fn is_auditing(&self) -> bool {

@@ -114,6 +114,8 @@ pub(super) struct Traffic {
     pub(super) has_had_fault: bool,
     /// When the last fault ended, unless one is active.
     pub(super) healed: Option<Nanos>,
+    /// Whether, since then, a node that was already serving has returned an error that it does not give in good health.
+    pub(super) has_new_error: bool,
     /// Indexed by [`Function::writes`].
     start: [Start; 2],
     suspects: BTreeMap<(Function, BTreeSet<Value>), BTreeMap<usize, Suspect>>,
@@ -128,6 +130,7 @@ pub(super) struct Traffic {
 impl Traffic {
     pub(super) fn disturb(&mut self) {
         (self.has_had_fault, self.healed) = (true, None);
+        self.has_new_error = false;
         for usage in self.functions.values_mut() {
             usage.old = usage.recent.front().cloned().filter(|_| usage.has_worked);
             usage.latest.clear();
@@ -157,6 +160,10 @@ impl Traffic {
             reply,
             ..
         } = response;
+        self.has_new_error |= self.healed.is_some()
+            && reply.is_failure()
+            && self.is_serving(node)
+            && !self.usual.contains(&error_kind(response.error));
         let Some(usage) = self.functions.get_mut(&function) else {
             return;
         };
