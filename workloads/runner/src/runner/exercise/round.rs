@@ -298,7 +298,7 @@ impl<T: Testbed> Exerciser<T> {
                     Err(error) => {
                         obstacle = Some(format!(
                             "the dump of {name} fails: {error:.300}. If it fails only now and then, dump with a command that retries"
-                        ))
+                        ));
                     }
                     Ok(Some(change)) if stable_since.is_some() => {
                         own_changes += usize::from(node == self.writer && follows_requests);
