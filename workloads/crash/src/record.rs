@@ -331,6 +331,14 @@ impl Recorder<'_, '_> {
         self.store.cluster.start()?;
         let found = self.store.open(&reads, self.store.system.ready_within());
         self.store.cluster.kill()?;
+        if let Err(Unusable {
+            why,
+            has_exited: true,
+            ..
+        }) = &found
+        {
+            self.load.failure = Some(format!("the store did not start again: {why}"));
+        }
         if let Ok(found) = found
             && let Some(why) = self.objection(&found, self.store.system.defaults.durability)?
         {

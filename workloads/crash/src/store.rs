@@ -295,13 +295,13 @@ impl<'a> Store<'a> {
         self.recording(state, Boot::Restart, watch)?.0
     }
 
-    /// Starts the store on `state` and returns its calls until it has been read. `None` if it does not open.
-    pub(super) fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {
+    /// Starts the store on `state` and returns its calls until it has been read, or why it does not open.
+    pub(super) fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Result<Vec<Trace>, Unusable>> {
         let reads = self.workload.reads(state.past)?;
-        let (has_opened, traces) = self.recording(state, Boot::Restart, |store| {
-            store.open(&reads, state.generous_limit()).is_ok()
+        let (opened, traces) = self.recording(state, Boot::Restart, |store| {
+            store.open(&reads, state.generous_limit())
         })?;
-        Ok((has_opened && traces.iter().all(Trace::is_complete)).then_some(traces))
+        Ok(opened.map(|_| traces))
     }
 
     /// Starts the store on `state`, and kills it after `work`. Also returns its calls.

@@ -11,7 +11,7 @@ use nemesis::backend::lab::{LabHandle, MAX_NODES, Net};
 use nemesis::disk::{Image, Trace};
 use nemesis::{FaultKind, Target};
 use ordeal_cluster::{Binary, Boot, Exerciser, LabSpec, Restartable, StartPlan};
-use ordeal_judge::crash_state::{Observed, Past, Read, Recovery, Rule, Seen, Violation};
+use ordeal_judge::crash_state::{Observed, Past, Read, Recovery, Rule, Seen, Unusable, Violation};
 use ordeal_model::{
     AnyWorkload, DriverKind, Durability, EXERCISE, OwnWorkload, PADDING, RunDir, System, SystemFiles,
 };
@@ -646,7 +646,20 @@ impl Tester for StoreTester<'_> {
     }
 
     fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {
-        self.store.record_recovery(state)
+        let recorded = self.store.record_recovery(state)?;
+        if let Err(Unusable {
+            why,
+            has_exited: true,
+            ..
+        }) = &recorded
+            && self.recover(state, Attempt::Cached)?.first.is_ok()
+        {
+            let doubt = format!("the store failed once, but not again on the same state: {why}");
+            self.subject.doubt.lock().get_or_insert(doubt);
+        }
+        Ok(recorded
+            .ok()
+            .filter(|traces| traces.iter().all(Trace::is_complete)))
     }
 
     fn log(&self, lines: usize) -> String {
