@@ -331,17 +331,17 @@ impl Recorder<'_, '_> {
         self.store.cluster.start()?;
         let found = self.store.open(&reads, self.store.system.ready_within());
         self.store.cluster.kill()?;
-        if let Err(Unusable {
-            why,
-            has_exited: true,
-            ..
-        }) = &found
-        {
-            self.load.failure = Some(format!("the store did not start again: {why}"));
-        }
-        if let Ok(found) = found
-            && let Some(why) = self.objection(&found, self.store.system.defaults.durability)?
-        {
+        let found = match found {
+            Ok(found) => found,
+            Err(Unusable { why, .. }) => {
+                self.load.failure = Some(format!(
+                    "its keys could not be read after its last restart: {why}. If that takes longer, raise `within_s` of \
+                     [ready]"
+                ));
+                return Ok(());
+            }
+        };
+        if let Some(why) = self.objection(&found, self.store.system.defaults.durability)? {
             self.store.workload.stop_sampling();
             self.load.growth = None;
             self.load.failure = Some(format!("after its last restart, {why}"));
