@@ -15,10 +15,11 @@ mod verdict;
 mod workload;
 
 pub use exercise::{
-    Case, Change, Comparison, Copies, DUMP, Difference, Dump, DumpRules, EXERCISE, Failing, IDLE, KEYS,
-    LARGEST_DUMP, Ledger, Mark, Owner, Parser, Pattern, Purpose, REDUCED_SCRIPT, REQUEST, Request, Response,
-    Round, START, Scope, Script, Sequences, Shrinker, Stuck, Suspect, Suspects, ValueSets, WITNESSES,
-    Witnesses, Yield, abridged, as_kill, is_scenario, minimize, odd_copy, render, round_prefix, script_file,
+    Case, Change, Comparison, Copies, DUMP, Difference, Dump, DumpRules, EXERCISE, Effect, Failing, IDLE,
+    KEYS, LARGEST_DUMP, Ledger, Mark, Owner, Parser, Pattern, Purpose, REDUCED_SCRIPT, REQUEST, Request,
+    Response, Round, START, Scope, Script, Sequences, Shrinker, Stuck, Suspect, Suspects, ValueSets,
+    WITNESSES, Witnesses, Yield, abridged, as_kill, is_scenario, minimize, odd_copy, render, rendered_size,
+    round_prefix, script_file,
 };
 pub use finding::{
     ANY, Blamed, Contrast, Contrasts, Death, EARLIER_ERROR, IncidentKind, KnownBug, PANICKED, Signature,

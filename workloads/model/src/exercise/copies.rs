@@ -20,11 +20,9 @@ pub struct Copies {
 fn renamed(dump: &Dump, owner: Owner, name: Owner) -> Dump {
     let rename = |text: &str| text.replace(&owner.prefix(), &name.prefix());
     let mut own = Dump::default();
-    for (path, json) in dump
-        .entries
-        .iter()
-        .filter(|(path, _)| Owner::of(path) == Some(owner))
-    {
+    let prefix = owner.prefix();
+    let is_own = |path: &str| path.contains(&prefix) && Owner::of(path) == Some(owner);
+    for (path, json) in dump.entries.iter().filter(|(path, _)| is_own(path)) {
         let json = serde_json::from_str(&rename(&json.to_string())).expect("a key needs no escapes");
         own.entries.insert(rename(path), json);
     }
@@ -60,6 +58,54 @@ pub fn odd_copy(dump: &Dump, all: &[Copies]) -> Option<Change> {
     })
 }
 
+/// What all copies of a sequence have left.
+#[derive(Debug)]
+pub struct Effect {
+    first: Owner,
+    entries: Dump,
+    /// The fields in which the copies differ.
+    varying: BTreeSet<String>,
+}
+
+impl Effect {
+    /// `None` without copies, or if they do not even have the same fields.
+    pub fn of(dump: &Dump, copies: &[Owner]) -> Option<Self> {
+        let first = *copies.first()?;
+        let entries = renamed(dump, first, first);
+        let changes = Vec::from_iter(
+            copies
+                .iter()
+                .flat_map(|it| entries.changes(&renamed(dump, *it, first))),
+        );
+        let varying = changes.iter().map(Change::field).collect();
+        (!changes.iter().any(is_presence)).then_some(Self {
+            first,
+            entries,
+            varying,
+        })
+    }
+
+    pub fn has_keys(&self) -> bool {
+        !self.entries.entries.is_empty()
+    }
+
+    /// A field in which one of the later `copies` differs, although a copy after it does not, so that neither time nor an
+    /// upgrade explains it. Nothing explains a copy that has left no key.
+    pub fn exception(&self, dump: &Dump, copies: &[Owner]) -> Option<Change> {
+        let changes = |copy: &Owner| {
+            let mut changes = renamed(&self.entries, self.first, *copy).changes(&renamed(dump, *copy, *copy));
+            changes.retain(|it| is_presence(it) || !self.varying.contains(&it.field()));
+            changes
+        };
+        let last_usual = copies.iter().rposition(|it| changes(it).is_empty());
+        let is_unexplained = |(place, copy): &(usize, &Owner)| {
+            Some(*place) < last_usual || renamed(dump, **copy, **copy).entries.is_empty()
+        };
+        let mut unexplained = copies.iter().enumerate().filter(is_unexplained);
+        unexplained.find_map(|(_, copy)| changes(copy).into_iter().next())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value as Json, json};
@@ -92,6 +138,37 @@ mod tests {
         assert_eq!(odd([Json::Null, entry("a", 2), Json::Null]), key);
         let overwritten = odd([entry("b", 1), entry("a", 2), entry("b", 3)]);
         assert_eq!(overwritten.as_deref(), Some("/r1s1k0/value"));
+    }
+
+    /// Whether the `later` copies of a key are an exception to the `earlier` ones. Null stands for a missing key.
+    fn is_exception(earlier: &[Json], later: &[Json]) -> bool {
+        let dump = |round: usize, values: &[Json]| {
+            let owners = Vec::from_iter((0..values.len()).map(|sequence| Owner { round, sequence }));
+            let keys = owners.iter().map(|it| format!("{}0", it.prefix()));
+            let output = keys.zip(values.iter().cloned()).filter(|(_, it)| !it.is_null());
+            (
+                DumpRules::default().read(Json::Object(output.collect()), round),
+                owners,
+            )
+        };
+        let (before, owners) = dump(1, earlier);
+        let (after, copies) = dump(2, later);
+        Effect::of(&before, &owners).is_some_and(|it| it.exception(&after, &copies).is_some())
+    }
+
+    #[test]
+    fn later_copy_is_an_exception_unless_time_or_chance_explains_it() {
+        let [a, b, none] = [json!("a"), json!("b"), Json::Null];
+        let both = [a.clone(), a.clone()];
+        assert!(is_exception(&both, &[a.clone(), b.clone(), a.clone()]));
+        assert!(is_exception(&both, &[none.clone(), none.clone()]));
+        assert!(is_exception(
+            &[none.clone(), none.clone()],
+            &[a.clone(), none.clone()]
+        ));
+        assert!(!is_exception(&both, &[a.clone(), b.clone(), b.clone()]));
+        assert!(!is_exception(&[a.clone(), b.clone()], &[b, a.clone()]));
+        assert!(!is_exception(&[a.clone(), none.clone()], &[none, a]));
     }
 
     #[test]

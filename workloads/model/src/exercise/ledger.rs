@@ -311,14 +311,6 @@ impl Ledger {
         states
     }
 
-    /// The numbers of this round's sequences that have no difference, each with whether the dump shows any of its keys.
-    pub fn shown_sequences(&self) -> impl Iterator<Item = (usize, bool)> {
-        let shown = BTreeSet::from_iter(self.affected(&self.expected).flatten());
-        let all = 0..self.rounds.last().map_or(0, |it| it.sequences.len());
-        all.filter(|it| !self.excluded.contains(&Some(*it)))
-            .map(move |it| (it, shown.contains(&it)))
-    }
-
     /// The differences among the latest dumps, and a node that differs but may only be behind.
     pub fn assess(&self, comparison: &Comparison) -> (Vec<Difference>, Option<(String, Change)>) {
         let (round, writer) = (self.rounds.len() - 1, &comparison.writer);

@@ -23,12 +23,12 @@ mod suspects;
 mod tests;
 mod witness;
 
-pub use copies::{Copies, odd_copy};
+pub use copies::{Copies, Effect, odd_copy};
 pub use dump::{Change, Dump, DumpRules, LARGEST_DUMP, Yield};
 pub use generate::Sequences;
 pub use keys::{KEYS, Owner, round_prefix};
 pub use ledger::{Comparison, Difference, Ledger, Mark};
-pub use pattern::{Parser, Pattern, ValueSets, render};
+pub use pattern::{Parser, Pattern, ValueSets, render, rendered_size};
 pub use script::{Case, Purpose, REDUCED_SCRIPT, Request, Round, Script, abridged, is_scenario, script_file};
 pub use shrink::{Shrinker, as_kill, minimize};
 pub use suspects::{Suspect, Suspects};

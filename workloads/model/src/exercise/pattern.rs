@@ -250,7 +250,7 @@ impl Pattern {
 }
 
 /// The approximate size in bytes of a generated request after [`render`] has expanded it.
-pub(super) fn rendered_size(text: &str) -> usize {
+pub fn rendered_size(text: &str) -> usize {
     // `open` has one entry per unclosed brace: the offset just after it, and the rendered size up to it.
     let (mut open, mut size) = (Vec::new(), 0_usize);
     for (at, byte) in text.bytes().enumerate() {

@@ -1,65 +1,188 @@
-//! Checks that requests still take effect after the faults. A store that acknowledges and ignores them has equal dumps on
-//! all nodes.
+//! Checks that requests have the same effect after a fault as before it. A store that ignores some writes, or applies
+//! them wrongly, may do so on all nodes alike, and then has equal dumps.
+//!
+//! A few short sequences are the *samples*. Each is sent many times on new keys: before the first fault, and after the
+//! first fault of each kind. A request may have a random effect, so a copy that differs is only a doubt.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::Result;
-use ordeal_model::{IDLE, Request, Round, abridged};
+use checker::history::Outcome;
+use nemesis::FaultSpec;
+use ordeal_model::{Change, Dump, Effect, IDLE, Owner, Request, Response, abridged, rendered_size};
 
 use super::round::Exerciser;
 use super::testbed::Testbed;
 
-/// The most distinct sequences that are repeated.
-const REPEATED: usize = 10;
-/// A random request may empty its key, so a single sequence without an effect shows nothing.
-const FEWEST_IGNORED: usize = 2;
+/// The most samples that end with an accepted request, and with a refused one.
+const MOST_ACCEPTED: usize = 4;
+const MOST_REFUSED: usize = 2;
+/// The copies of each sample. They show a bug that hits one request in twenty, 99 times in 100.
+const COPIES: usize = 100;
+/// A slow store gets only the copies that it takes in this time.
+const LONGEST_COPYING: Duration = Duration::from_secs(2);
+
+type Sample = Vec<Request>;
+
+#[derive(Default)]
+pub(super) struct Effects {
+    /// The samples, each with its effect before the first fault.
+    known: Vec<(Sample, Effect)>,
+    has_sampled: bool,
+    /// The labels of the faults after which they have been compared.
+    compared: BTreeSet<String>,
+}
+
+/// For each name of a request, the smallest start of a sequence that ends with an accepted one, and with a refused one.
+fn candidates(sequences: &[Vec<Request>]) -> Vec<Sample> {
+    let size = |sample: &Sample| {
+        (
+            sample.len(),
+            sample.iter().map(|it| rendered_size(&it.text)).sum::<usize>(),
+        )
+    };
+    let mut smallest = BTreeMap::<_, Sample>::new();
+    for sequence in sequences {
+        let mut accepted = Vec::new();
+        for request in sequence.iter().filter(|it| it.has_key()) {
+            let sample = [&accepted[..], std::slice::from_ref(request)].concat();
+            let best = smallest.entry((&request.name, request.is_accepted)).or_default();
+            if best.is_empty() || size(&sample) < size(best) {
+                *best = sample;
+            }
+            if request.is_accepted {
+                accepted.push(request.clone());
+            }
+        }
+    }
+    let mut all = Vec::from_iter(smallest.into_values());
+    all.sort_by_key(size);
+    all
+}
+
+/// Whether each request of a copy has a known outcome, and was accepted if that of its sample was.
+fn is_comparable(sample: &Sample, responses: &[&Response]) -> bool {
+    let is_usual = |(request, response): (&Request, &&Response)| match response.outcome {
+        Outcome::Ok => true,
+        Outcome::Fail => !request.is_accepted,
+        Outcome::Info => false,
+    };
+    responses.len() == sample.len() && sample.iter().zip(responses).all(is_usual)
+}
 
 impl<T: Testbed> Exerciser<T> {
-    /// The accepted requests of the shortest sequences of this round that have left a key.
-    pub(super) fn effective_sequences(&self) -> Vec<Vec<Request>> {
-        let sequences = &self.ledger.rounds[self.keys.0].sequences;
-        let shown = self.ledger.shown_sequences().filter(|(_, is_shown)| *is_shown);
-        let accepted = |(number, _): (usize, bool)| {
-            let requests = sequences[number].iter().filter(|it| it.is_accepted);
-            Vec::from_iter(requests.cloned())
+    /// Learns the effects of the samples, or compares them after a new kind of fault. The round must have sent requests.
+    pub(super) async fn compare_effects(&mut self) -> Result<()> {
+        let Some(fault) = self.injected.last().map(FaultSpec::label) else {
+            return self.learn_effects().await;
         };
-        let mut effective = Vec::from_iter(shown.map(accepted));
-        effective.retain(|all| !all.is_empty() && all.iter().all(|it| it.has_key() && it.after == 0));
-        effective.sort_by_key(Vec::len);
-        effective.truncate(REPEATED);
-        effective
-    }
-
-    /// Repeats the `effective` sequences on new keys, and doubts the run if several are accepted but leave no key.
-    pub(super) async fn require_effects(&mut self, effective: Vec<Vec<Request>>) -> Result<()> {
-        if effective.len() < FEWEST_IGNORED {
+        if self.effects.known.is_empty() || self.effects.compared.contains(&fault) {
             return Ok(());
         }
-        // A store may ignore only a few writes, so the round is as large as any other.
-        let count = self.options.sequences.max(effective.len());
-        let round = Round {
-            sequences: effective.into_iter().cycle().take(count).collect(),
-            ..Round::default()
-        };
-        self.play(&round, IDLE.max(self.options.settle)).await?;
-        let sent = &self.ledger.rounds[self.keys.0].sequences;
-        let is_ignored = |(number, is_shown): &(usize, bool)| {
-            let accepted = sent[*number].iter().filter(|it| it.is_accepted).count();
-            !is_shown
-                && round
-                    .sequences
-                    .get(*number)
-                    .is_some_and(|it| it.len() == accepted)
-        };
-        let ignored = Vec::from_iter(self.ledger.shown_sequences().filter(is_ignored));
-        if ignored.len() >= FEWEST_IGNORED {
-            let texts = Vec::from_iter(round.sequences[ignored[0].0].iter().map(|it| abridged(&it.text)));
-            self.doubts.push(format!(
-                "since the faults, {} accepted sequences leave no key, although they did before, such as `{}`. The store \
-                 may lose these writes; confirm that with a built-in workload. If their effect may vary, list such a \
-                 request in `except` of [exercise]",
-                ignored.len(),
-                texts.join("; ")
-            ));
+        let samples = Vec::from_iter(self.effects.known.iter().map(|(sample, _)| sample.clone()));
+        let copies = self.send_copies(&samples, COPIES).await?;
+        let mut odd = None;
+        // The store may apply a request after it has responded, so only a second dump counts against it.
+        for wait in [Duration::ZERO, IDLE.max(self.options.settle)] {
+            let Some(dump) = self.dump_copies(wait).await else {
+                return Ok(());
+            };
+            let mut all = self.effects.known.iter().zip(&copies);
+            odd = all.find_map(|((sample, effect), copies)| Some((sample, effect.exception(&dump, copies)?)));
+            if odd.is_none() {
+                break;
+            }
+        }
+        if let Some((sample, change)) = odd {
+            let doubt = describe(sample, &change, &fault);
+            self.doubts.push(doubt);
+            self.effects.known.clear();
+        }
+        if copies.iter().any(|it| !it.is_empty()) {
+            self.effects.compared.insert(fault);
         }
         Ok(())
     }
+
+    async fn learn_effects(&mut self) -> Result<()> {
+        if self.effects.has_sampled || self.options.faults.is_empty() {
+            return Ok(());
+        }
+        self.effects.has_sampled = true;
+        let mut samples = candidates(&self.ledger.rounds[self.keys.0].sequences);
+        samples.truncate(self.options.sequences);
+        let wait = if self.is_known_to_lag() {
+            self.options.settle
+        } else {
+            Duration::ZERO
+        };
+        let tried = self.send_copies(&samples, 1).await?;
+        let Some(dump) = self.dump_copies(wait).await else {
+            return Ok(());
+        };
+        let ends_accepted = |sample: &Sample| sample.last().is_some_and(|it| it.is_accepted);
+        let leaves_key = |copies: &[Owner]| Effect::of(&dump, copies).is_some_and(|it| it.has_keys());
+        let tried = || samples.iter().zip(&tried);
+        let accepted = tried().filter(|(sample, copies)| ends_accepted(sample) && leaves_key(copies));
+        let refused = tried().filter(|(sample, copies)| !ends_accepted(sample) && !copies.is_empty());
+        let chosen = accepted.take(MOST_ACCEPTED).chain(refused.take(MOST_REFUSED));
+        let samples = Vec::from_iter(chosen.map(|(sample, _)| sample.clone()));
+        let copies = self.send_copies(&samples, COPIES).await?;
+        let Some(dump) = self.dump_copies(wait).await else {
+            return Ok(());
+        };
+        let learned = samples.into_iter().zip(copies);
+        self.effects.known = Vec::from_iter(
+            learned.filter_map(|(sample, copies)| Some((sample, Effect::of(&dump, &copies)?))),
+        );
+        Ok(())
+    }
+
+    /// Sends each sample up to `times` times, and returns the owners of its comparable copies in order.
+    async fn send_copies(&mut self, samples: &[Sample], times: usize) -> Result<Vec<Vec<Owner>>> {
+        let started = self.testbed.now();
+        let mut copies = vec![Vec::new(); samples.len()];
+        let turns = Vec::from_iter((0..samples.len()).cycle().take(samples.len() * times));
+        for turns in turns.chunks(self.options.sequences) {
+            let batch = Vec::from_iter(turns.iter().map(|it| (self.new_probe(), samples[*it].clone())));
+            let responses = self.testbed.send(self.writer, batch.clone()).await?;
+            let mut comparable = 0;
+            for (turn, (owner, sample)) in turns.iter().zip(batch) {
+                let own = Vec::from_iter(responses.iter().filter(|it| it.owner == owner));
+                if is_comparable(&sample, &own) {
+                    copies[*turn].push(owner);
+                    comparable += 1;
+                }
+            }
+            for response in responses {
+                self.ledger
+                    .request(response.owner, response.request, response.outcome);
+            }
+            if comparable < turns.len() / 2 || self.testbed.now() - started > LONGEST_COPYING {
+                break;
+            }
+        }
+        Ok(copies)
+    }
+
+    /// `None` if the dump fails. The round's own comparison reports that.
+    async fn dump_copies(&mut self, wait: Duration) -> Option<Dump> {
+        self.testbed.sleep(wait).await;
+        let keys = (self.keys.0, self.keys.1 + self.probes);
+        let (dump, _) = self.testbed.dump(self.writer, keys, &[]).await.ok()?;
+        Some(dump)
+    }
+}
+
+fn describe(sample: &Sample, change: &Change, fault: &str) -> String {
+    let Change { path, from, to } = change;
+    let texts = Vec::from_iter(sample.iter().map(|it| abridged(&it.text)));
+    format!(
+        "after `{fault}`, the requests `{}` had another effect than before: {path} is {to}, not {from}. Confirm that \
+         with a built-in workload. If their effect may vary, list such a request in `except` of [exercise], or \"{}\" in \
+         `ignore`",
+        texts.join("; "),
+        change.field()
+    )
 }

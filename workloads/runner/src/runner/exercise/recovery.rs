@@ -113,17 +113,10 @@ impl<T: Testbed> Exerciser<T> {
     /// Sends those of `requests` that have keys, on the keys of `owner` or else on new ones. Returns the response to
     /// the last, if it was sent.
     async fn repeat(&mut self, owner: Option<Owner>, requests: &[Request]) -> Result<Option<Response>> {
-        let unused = Owner {
-            round: self.keys.0,
-            sequence: self.keys.1 + self.probes,
-        };
-        self.probes += usize::from(owner.is_none());
+        let owner = owner.unwrap_or_else(|| self.new_probe());
         let requests = Vec::from_iter(requests.iter().filter(|it| it.has_key()).cloned());
         let count = requests.len();
-        let responses = self
-            .testbed
-            .send(self.writer, vec![(owner.unwrap_or(unused), requests)])
-            .await?;
+        let responses = self.testbed.send(self.writer, vec![(owner, requests)]).await?;
         for response in &responses {
             self.ledger
                 .request(response.owner, response.request.clone(), response.outcome);

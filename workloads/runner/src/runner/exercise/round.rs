@@ -11,6 +11,7 @@ use ordeal_model::{
     Witnesses, is_scenario,
 };
 
+use super::effects::Effects;
 use super::options::Options;
 use super::testbed::Testbed;
 use crate::runner::driver::rounds::Injection;
@@ -28,6 +29,7 @@ pub(super) struct Exerciser<T> {
     pub(super) ledger: Ledger,
     pub(super) witnesses: Witnesses,
     pub(super) suspects: Suspects,
+    pub(super) effects: Effects,
     pub(super) marker: Vec<Request>,
     /// Reasons why the run is inconclusive, other than an error that ends the load.
     pub(super) doubts: Vec<String>,
@@ -72,6 +74,7 @@ impl<T: Testbed> Exerciser<T> {
             ledger: Ledger::default(),
             witnesses: Witnesses::default(),
             suspects: Suspects::default(),
+            effects: Effects::default(),
             marker: Vec::new(),
             doubts: Vec::new(),
             controlled: BTreeSet::new(),
@@ -136,11 +139,14 @@ impl<T: Testbed> Exerciser<T> {
                     let bulk = Vec::from_iter(due.drain(..due.len().saturating_sub(1)));
                     self.send(self.writer, bulk.clone()).await?;
                     self.confirm_requests(Scope::Keys).await?;
-                    self.repeat_suspects(after).await?;
                     // A store that was still recovering has refused them all, which would leave nothing to compare.
                     let mut sent = self.ledger.rounds[self.keys.0].sequences.iter().flatten();
                     if !self.injected.is_empty() && !sent.any(|it| it.after == after && it.is_accepted) {
-                        due.splice(..0, bulk);
+                        self.send(self.writer, bulk).await?;
+                    }
+                    self.repeat_suspects(after).await?;
+                    if !self.options.is_script {
+                        self.compare_effects().await?;
                     }
                 }
                 self.send(self.writer, due).await?;
@@ -239,6 +245,21 @@ impl<T: Testbed> Exerciser<T> {
         Ok(self.ledger.dump(&self.options.nodes[node], dump))
     }
 
+    /// Whether the store may apply a request after it has responded.
+    pub(super) fn is_known_to_lag(&self) -> bool {
+        self.options.has_settle || self.applies_late || self.testbed.has_queued()
+    }
+
+    /// The owner of keys that this round has not used, and does not compare between nodes.
+    pub(super) fn new_probe(&mut self) -> Owner {
+        let sequence = self.keys.1 + self.probes;
+        self.probes += 1;
+        Owner {
+            round: self.keys.0,
+            sequence,
+        }
+    }
+
     /// How long the dumps must stay unchanged before the comparison ends, even if they already agree. `is_baseline`
     /// means that later dumps will be compared with these.
     ///
@@ -247,9 +268,8 @@ impl<T: Testbed> Exerciser<T> {
     /// after responding to them.
     fn least_stable_time(&self, follows_requests: bool, is_baseline: bool) -> Option<Duration> {
         let (options, round) = (&self.options, self.keys.0);
-        let is_late = options.has_settle || self.applies_late || self.testbed.has_queued();
         let times = [
-            (is_baseline && is_late && round > 0).then_some(options.settle),
+            (is_baseline && self.is_known_to_lag() && round > 0).then_some(options.settle),
             (round == 1 && !options.is_script).then_some(IDLE),
             (options.nodes.len() == 1).then_some(Duration::ZERO),
         ];

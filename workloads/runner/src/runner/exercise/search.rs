@@ -41,7 +41,6 @@ impl<T: Testbed> Exerciser<T> {
             1
         };
         let (turns, mut sent) = (self.options.faults.len().max(1), 0);
-        let mut effective = None;
         for (pass, turn) in (0..).map(|number: usize| (number / turns, number % turns)) {
             let options = &self.options;
             if pass > 0 && options.faults.get(turn).is_some_and(is_scenario) {
@@ -76,7 +75,6 @@ impl<T: Testbed> Exerciser<T> {
                 }
             }
             self.play(&round, Duration::ZERO).await?;
-            effective.get_or_insert_with(|| self.effective_sequences());
             sent += self.count_towards_ops(&round);
             generator.learn(self.ledger.reached());
             self.control_unowned_fields().await?;
@@ -88,7 +86,6 @@ impl<T: Testbed> Exerciser<T> {
                 ..Round::default()
             };
             self.play(&closing, Duration::ZERO).await?;
-            self.require_effects(effective.unwrap_or_default()).await?;
         }
         Ok(())
     }

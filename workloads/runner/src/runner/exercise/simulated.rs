@@ -58,8 +58,8 @@ pub(super) enum Bug {
     ForgetsOldData,
     /// After a fault, `set` is refused on a key whose last write was a `set`.
     RefusesOverwrites,
-    /// After a fault, every node accepts writes and ignores them.
-    IgnoresWrites,
+    /// After a fault, every node accepts writes, and ignores one in this many.
+    IgnoresWrites(usize),
 }
 
 /// Behaviors that are allowed in a correct store, and must not cause a finding.
@@ -200,7 +200,7 @@ impl Simulated {
 
     fn state(&self, node: usize, writes: &mut dyn Iterator<Item = &Write>) -> State {
         let mut state = State::new();
-        for write in writes.filter(|it| it.faults == 0 || !self.bugs.contains(&Bug::IgnoresWrites)) {
+        for write in writes {
             let [op, key, word] = [0, 1, 2].map(|it| write.words[it].as_str());
             let is_mangled = self.bugs.iter().any(|bug| match *bug {
                 Bug::Mangles(own, end) => write.faults < self.faults && own == op && word.ends_with(end),
@@ -250,6 +250,11 @@ impl Simulated {
             }
             "set" | "append" | "tag" | "label" | "delete" | "motd" => {}
             _ => return Err("refused: 400 no such route"),
+        }
+        let is_ignored =
+            |bug: &Bug| matches!(*bug, Bug::IgnoresWrites(every) if self.sent.is_multiple_of(every));
+        if self.faults > 0 && self.bugs.iter().any(is_ignored) {
+            return Ok(());
         }
         let stall = self.quirks.stall * u32::from(self.sent.is_multiple_of(25));
         let shows_at = self

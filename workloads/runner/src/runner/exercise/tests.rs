@@ -480,13 +480,13 @@ fn run_is_unknown_if_most_requests_never_take_effect() {
 
 #[test]
 fn writes_that_every_node_ignores_after_a_fault_prevent_a_pass() {
-    for nodes in [1, 3] {
+    for (nodes, every) in [(1, 1), (3, 1), (1, 23), (3, 23)] {
         let verdict = run(
-            Simulated::new(nodes, Quirks::default(), vec![Bug::IgnoresWrites]),
+            Simulated::new(nodes, Quirks::default(), vec![Bug::IgnoresWrites(every)]),
             &[],
             1,
         );
-        let is_doubted = verdict.doubts.iter().any(|it| it.contains("leave no key"));
+        let is_doubted = verdict.doubts.iter().any(|it| it.contains("had another effect"));
         assert!(is_doubted, "{verdict:?}");
     }
 }
