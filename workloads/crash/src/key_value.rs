@@ -97,6 +97,12 @@ impl KeyValue {
         }
     }
 
+    fn growing_write(&self, letter: u8, number: usize) -> Invocation {
+        let unique = 10_000 + number * NUMBERS_PER_STEP;
+        let turn = number + number / GROWTH.len();
+        self.write(letter.into(), unique, turn, &mut self.rng(unique))
+    }
+
     fn rng(&self, stream: usize) -> ChaCha8Rng {
         let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
         rng.set_stream(stream as u64);
@@ -151,13 +157,13 @@ impl Workload for KeyValue {
     }
 
     fn growth(&self, number: usize) -> Option<Invocation> {
-        let (letter, unique) = (GROWTH[number % GROWTH.len()], 10_000 + number * 10);
-        Some(self.write(
-            letter.into(),
-            unique,
-            number + number / GROWTH.len(),
-            &mut self.rng(unique),
-        ))
+        Some(self.growing_write(GROWTH[number % GROWTH.len()], number))
+    }
+
+    fn small_growth(&self, number: usize) -> Option<Invocation> {
+        let letter = GROWTH[number % GROWTH.len()];
+        (letter.is_ascii_uppercase() && self.has_strings)
+            .then(|| self.growing_write(letter.to_ascii_lowercase(), number))
     }
 
     fn reads(&self, past: Past<'_>) -> Result<Vec<Read>> {

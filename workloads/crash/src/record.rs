@@ -471,7 +471,7 @@ impl Recorder<'_, '_> {
         }
         let (workload, started) = (self.store.workload, Instant::now());
         let (mut reorganisations, mut previous) = (0, u64::MAX);
-        for (number, write) in (0..self.remaining)
+        for (number, mut write) in (0..self.remaining)
             .map_while(|number| workload.growth(number))
             .enumerate()
         {
@@ -485,7 +485,15 @@ impl Recorder<'_, '_> {
             if number == 0 || number.is_power_of_two() {
                 self.monitor.barrier.find_carriers();
             }
-            self.write(write)?;
+            let (mut outcome, mut time) = self.send(&write)?;
+            // The store may limit the size of values.
+            if matches!(outcome, Outcome::Fail { .. })
+                && let Some(small) = workload.small_growth(number)
+            {
+                write = small;
+                (outcome, time) = self.send(&write)?;
+            }
+            self.complete(write, outcome, time)?;
             let calls = self.monitor.layout_calls.swap(0, Relaxed);
             reorganisations += usize::from(calls > previous);
             previous = calls;

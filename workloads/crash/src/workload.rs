@@ -51,6 +51,11 @@ pub(super) trait Workload: Send + Sync {
     /// One of the writes that then make the store grow.
     fn growth(&self, number: usize) -> Option<Invocation>;
 
+    /// A small write to send in place of a large one of the growth that the store has refused.
+    fn small_growth(&self, _number: usize) -> Option<Invocation> {
+        None
+    }
+
     /// The operations that observe the state after `past`.
     fn reads(&self, past: Past<'_>) -> Result<Vec<Read>>;
 
