@@ -220,6 +220,11 @@ pub trait Backend: Send {
         false
     }
 
+    /// The exits since the last call after which the cluster's own manager restarts the node, and that it may have caused.
+    fn take_restarts(&mut self) -> Vec<Restart> {
+        Vec::new()
+    }
+
     /// What each node runs on now, such as a container's id, for clusters whose nodes can be removed or replaced from
     /// outside. A fault applies only to the instances that existed when it was applied.
     ///
@@ -228,6 +233,17 @@ pub trait Backend: Send {
     fn instances(&mut self) -> BTreeMap<NodeId, String> {
         BTreeMap::new()
     }
+}
+
+/// An exit that is not certainly a crash. See [`Backend::take_restarts`].
+#[derive(Clone, Debug)]
+pub struct Restart {
+    /// The node that exited.
+    pub node: NodeId,
+    /// How it exited.
+    pub status: crate::fault::node::EndStatus,
+    /// What may explain it.
+    pub reason: &'static str,
 }
 
 /// A trap on a node's disk. Dropping it removes the trap and releases any call that it caught.

@@ -1,11 +1,16 @@
 //! Detects nodes that exit by themselves, and decides whether a fault explains it.
 
-use nix::libc::{SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGTERM};
+use std::time::{Duration, Instant};
+
+use nix::libc::{SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGSEGV, SIGTERM};
 
 use super::{DiskState, KILLED, LAST_WORDS, Nemesis};
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::Probe;
 use crate::fault::record::Record;
+
+/// How long after a fault a cluster's manager may still restart a node for it. This is the default grace period of a pod.
+const LATE_RESTART: Duration = Duration::from_secs(30);
 
 /// Whether a node that has just exited with this status logged a panic.
 pub(super) type PanicDetector = Box<dyn Fn(&NodeId, Option<EndStatus>) -> bool + Send>;
@@ -103,6 +108,7 @@ impl Nemesis {
     /// Reports nodes that exited on their own. An exit that a disk fault explains is not a crash, and the next
     /// enforcement restarts that node.
     pub(super) fn notice_crashes(&mut self) {
+        self.notice_restarts();
         for node in self.backend.nodes().to_vec() {
             // Ignore a node that is being replaced. It may exit when a lagging member still takes it
             // for its removed predecessor.
@@ -137,6 +143,22 @@ impl Nemesis {
                 }
                 _ => {}
             }
+        }
+    }
+
+    /// Reports the nodes that the cluster's manager has restarted. Only a fault certainly explains that.
+    fn notice_restarts(&mut self) {
+        if !self.active.is_empty() {
+            self.last_faulty = Some(Instant::now());
+        }
+        let certain = self.last_faulty.is_some_and(|at| at.elapsed() < LATE_RESTART);
+        for restart in self.backend.take_restarts() {
+            self.notify(&Record::Ended {
+                node: restart.node,
+                status: Some(restart.status),
+                reason: restart.reason.to_owned(),
+                certain,
+            });
         }
     }
 
@@ -216,15 +238,18 @@ impl Nemesis {
     fn reason_to_end(&self, node: &NodeId, status: Option<EndStatus>) -> Option<(&'static str, bool)> {
         let broke = is_abnormal(status);
         let may_have_panicked = matches!(status, Some(EndStatus::Exited(2 | 255)));
+        // A store may abort on a failing disk. A few do so by a segmentation fault, but that is usually a bug.
+        let is_segfault =
+            status == Some(EndStatus::Signaled(SIGSEGV)) || status == Some(EndStatus::Exited(128 + SIGSEGV));
         if self.stalled.contains(node)
             && (self.has_failing_disk(node) || self.repaired_disks.contains_key(node))
         {
             // Some systems exit by design when their disk stalls.
             Some((Record::FSYNCS_HELD, false))
         } else if self.has_failing_disk(node) {
-            Some(("a disk fault is active", true))
+            Some(("a disk fault had begun", !is_segfault))
         } else if self.repaired_disks.contains_key(node) {
-            Some(("a disk fault had just ended", true))
+            Some(("a disk fault had just ended", !is_segfault))
         } else if self.is_removed(node) && !self.is_panic(node, status) {
             Some(("it was removed from the cluster", !may_have_panicked))
         } else if self.supervisor.restarts(node, status) && !self.is_panic(node, status) {

@@ -127,6 +127,8 @@ pub struct Nemesis {
     /// When each node's disk fault ended. An entry is removed once the node has survived for [`LAST_WORDS`], or was
     /// restarted.
     repaired_disks: BTreeMap<NodeId, Instant>,
+    /// When a fault was last seen to be active.
+    last_faulty: Option<Instant>,
     /// Nodes whose most recent disk fault held their fsyncs. Only faults that may make a node exit count.
     stalled: BTreeSet<NodeId>,
     /// Nodes whose files were permanently damaged.
@@ -277,6 +279,7 @@ impl Nemesis {
             disks: BTreeMap::new(),
             clocks: BTreeMap::new(),
             repaired_disks: BTreeMap::new(),
+            last_faulty: None,
             stalled: BTreeSet::new(),
             damaged: BTreeSet::new(),
             crashed: BTreeMap::new(),

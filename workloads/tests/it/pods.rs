@@ -260,7 +260,7 @@ fn exit_code_2_is_a_crash_after_a_panic_and_not_after_a_failed_health_check() {
         fs::rename(aside, mock.dir.path().join("pods/db-1")).expect("renamed");
         let (code, out, errors) = said(&run.wait_with_output().expect("exits"));
         assert_eq!(code, Some(expected), "{out}{errors}");
-        let is_excused = errors.contains("db-1 exited with code 2, which is not counted as a crash");
+        let is_excused = out.contains("db-1 exited with exit code 2, which is allowed");
         assert_eq!(is_excused, expected == 0, "{out}{errors}");
     }
 }

@@ -79,11 +79,8 @@ impl Pods {
                 selector,
                 || watcher.is_closed.load(Ordering::Relaxed),
                 |pods| {
-                    let mut warnings = node::update(&mut watcher.nodes.lock(), pods);
-                    warnings.extend(explain_exits(&watcher));
-                    warnings
-                        .iter()
-                        .for_each(|warning| crate::complain!("  {warning}"));
+                    node::update(&mut watcher.nodes.lock(), pods);
+                    explain_exits(&watcher);
                 },
             );
         })];
@@ -298,14 +295,17 @@ impl Pods {
     }
 }
 
-/// Classifies each unexplained exit by reading its container's log. Returns a warning for each that was not a crash.
-fn explain_exits(shared: &Shared) -> Vec<String> {
-    let explain = |index: usize| {
-        let exit = shared.nodes.lock()[index].unexplained.take()?;
-        let log = containers::log_of(&shared.selection.kubectl, shared.node(index).pod()?, &exit);
-        shared.nodes.lock()[index].explain_exit(&exit, &log)
-    };
-    (0..shared.selection.pods.len()).filter_map(explain).collect()
+/// Classifies each unexplained exit by reading its container's log.
+fn explain_exits(shared: &Shared) {
+    for index in 0..shared.selection.pods.len() {
+        let exit = shared.nodes.lock()[index].unexplained.take();
+        if let Some(exit) = exit
+            && let Some(pod) = shared.node(index).pod()
+        {
+            let log = containers::log_of(&shared.selection.kubectl, pod, &exit);
+            shared.nodes.lock()[index].explain_exit(&exit, &log);
+        }
+    }
 }
 
 /// Whether the pod's last network agent failed, and so may have left its rules behind. The next agent removes them.
@@ -328,6 +328,11 @@ impl Backend for Pods {
 
     fn nodes(&self) -> &[NodeId] {
         &self.ids
+    }
+
+    fn take_restarts(&mut self) -> Vec<crate::backend::Restart> {
+        let mut nodes = self.shared.nodes.lock();
+        nodes.iter_mut().flat_map(|it| it.restarts.drain(..)).collect()
     }
 
     fn can(&self, ability: Ability) -> Result<(), Unsupported> {

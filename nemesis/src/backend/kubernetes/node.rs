@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::pod::{Exit, Pod};
+use crate::backend::Restart;
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 
 /// An exit with code 1 within this time of the container's start is not a crash. Stores in Kubernetes often exit that
@@ -17,7 +18,7 @@ const STARTUP: Duration = Duration::from_secs(10);
 const GO_EXIT: i32 = 2;
 /// How the Go runtime starts a line when it reports a panic, a fatal error or a fatal signal.
 const GO_CRASHES: [&str; 3] = ["panic: ", "fatal error: ", "PC=0x"];
-const HEALTH_CHECK: &str = "the kubelet may have stopped it after a failed health check";
+const HEALTH_CHECK: &str = "a health check may have failed";
 
 /// One node, across the restarts of its container and the replacements of its pod.
 #[derive(Clone, Debug)]
@@ -37,6 +38,8 @@ pub(super) struct Node {
     pub(super) crash: Option<EndStatus>,
     /// An exit that only the log can explain. The watcher takes it, and calls [`Node::explain_exit`].
     pub(super) unexplained: Option<Exit>,
+    /// The exits that were no crash, and have not been reported.
+    pub(super) restarts: Vec<Restart>,
 }
 
 impl Node {
@@ -51,6 +54,7 @@ impl Node {
             paused: None,
             crash: None,
             unexplained: None,
+            restarts: Vec::new(),
         }
     }
 
@@ -73,39 +77,42 @@ impl Node {
         }
     }
 
-    /// Applies a newer version of the pod. Returns a warning if the container exited for a reason other than
-    /// a crash.
-    fn update(&mut self, pod: Pod) -> Option<String> {
+    /// Applies a newer version of the pod.
+    fn update(&mut self, pod: Pod) {
         let known = self.latest.last_exit().map(|exit| exit.instance);
         let exit = pod
             .last_exit()
             .filter(|exit| known.as_ref() != Some(&exit.instance));
-        (self.latest, self.exists) = (pod, true);
+        self.latest = pod;
+        self.exists = true;
         let is_ours = |exit: &Exit| self.is_held || self.killed.as_ref() == Some(&exit.instance);
-        let exit = exit.filter(|exit| !is_ours(exit))?;
+        let Some(exit) = exit.filter(|exit| !is_ours(exit)) else {
+            return;
+        };
         let why = excuse(&self.latest, &exit);
         if why.is_none() && exit.code == GO_EXIT && exit.reason != "OOMKilled" && is_probed(&self.latest) {
             self.unexplained = Some(exit);
-            return None;
+        } else {
+            self.record_exit(&exit, why);
         }
-        self.record_exit(&exit, why)
     }
 
-    /// Decides by the container's log whether an unexplained exit was a crash. Returns a warning if it was not.
-    pub(super) fn explain_exit(&mut self, exit: &Exit, log: &str) -> Option<String> {
+    /// Decides by the container's log whether an unexplained exit was a crash.
+    pub(super) fn explain_exit(&mut self, exit: &Exit, log: &str) {
         let is_crash = |line: &str| GO_CRASHES.iter().any(|start| line.starts_with(start));
-        self.record_exit(exit, (!log.lines().any(is_crash)).then_some(HEALTH_CHECK))
+        self.record_exit(exit, (!log.lines().any(is_crash)).then_some(HEALTH_CHECK));
     }
 
-    fn record_exit(&mut self, exit: &Exit, excuse: Option<&str>) -> Option<String> {
-        let Some(why) = excuse else {
-            self.crash = Some(EndStatus::of_container(exit.code));
-            return None;
-        };
-        Some(format!(
-            "{} exited with code {}, which is not counted as a crash: {why}",
-            self.id, exit.code
-        ))
+    fn record_exit(&mut self, exit: &Exit, excuse: Option<&'static str>) {
+        let status = EndStatus::of_container(exit.code);
+        match excuse {
+            None => self.crash = Some(status),
+            Some(reason) => self.restarts.push(Restart {
+                node: self.id.clone(),
+                status,
+                reason,
+            }),
+        }
     }
 }
 
@@ -118,20 +125,18 @@ fn is_probed(pod: &Pod) -> bool {
 /// The reason not to count an unrequested exit as a crash of the store, if there is one.
 fn excuse(pod: &Pod, exit: &Exit) -> Option<&'static str> {
     match (exit.reason.as_str(), exit.code) {
-        _ if pod.is_terminating() => Some("its pod is being deleted"),
+        _ if pod.is_terminating() => Some("its pod was deleted"),
         _ if pod.json["status"]["reason"].is_string() => Some("its pod was evicted"),
         ("Unknown" | "ContainerStatusUnknown" | "StartError", _) => Some("the container runtime failed"),
         ("OOMKilled", _) => None,
         (_, 0 | 137 | 143) if is_probed(pod) => Some(HEALTH_CHECK),
-        (_, 1) if exit.lifetime.is_some_and(|lifetime| lifetime < STARTUP) => Some("it was still starting"),
+        (_, 1) if exit.lifetime.is_some_and(|lifetime| lifetime < STARTUP) => Some("it had just started"),
         _ => None,
     }
 }
 
 /// Updates each node from its pod in `pods`, which holds every pod that the selector matches now, keyed by name.
-/// Returns warnings.
-pub(super) fn update(nodes: &mut [Node], pods: &BTreeMap<String, Arc<Value>>) -> Vec<String> {
-    let mut warnings = Vec::new();
+pub(super) fn update(nodes: &mut [Node], pods: &BTreeMap<String, Arc<Value>>) {
     for index in 0..nodes.len() {
         let latest = &nodes[index].latest;
         let view = |json: &Arc<Value>| Pod::new(json.clone(), latest.container());
@@ -146,11 +151,10 @@ pub(super) fn update(nodes: &mut [Node], pods: &BTreeMap<String, Arc<Value>>) ->
                 && nodes.iter().all(|node| node.latest.name() != pod.name())
         };
         match (pods.get(latest.name()).map(view)).or_else(|| pods.values().map(view).find(replaces)) {
-            Some(pod) => warnings.extend(nodes[index].update(pod)),
+            Some(pod) => nodes[index].update(pod),
             None => nodes[index].exists = false,
         }
     }
-    warnings
 }
 
 #[cfg(test)]
@@ -175,14 +179,16 @@ mod tests {
         [Node::new("a".parse().expect("a name"), first)]
     }
 
-    fn report(nodes: &mut [Node], pods: &[Value]) -> Vec<String> {
+    /// Returns the number of new restarts.
+    fn report(nodes: &mut [Node], pods: &[Value]) -> usize {
         let named = |pod: &Value| {
             (
                 pod["metadata"]["name"].as_str().expect("a name").to_owned(),
                 Arc::new(pod.clone()),
             )
         };
-        update(nodes, &pods.iter().map(named).collect())
+        update(nodes, &pods.iter().map(named).collect());
+        std::mem::take(&mut nodes[0].restarts).len()
     }
 
     fn restarted(code: i32, reason: &str, finished: &str) -> Value {
@@ -210,12 +216,12 @@ mod tests {
             if is_probed {
                 pod["spec"]["containers"][0]["livenessProbe"] = json!({});
             }
-            let warnings = report(&mut nodes, &[pod.clone()]);
+            let restarts = report(&mut nodes, &[pod.clone()]);
             assert_eq!(nodes[0].state().end_status(), crash, "{code} {reason}");
-            assert_eq!(warnings.len(), usize::from(crash.is_none()));
+            assert_eq!(restarts, usize::from(crash.is_none()));
             nodes[0].crash = None;
             assert_eq!(
-                (report(&mut nodes, &[pod]).len(), nodes[0].state()),
+                (report(&mut nodes, &[pod]), nodes[0].state()),
                 (0, NodeState::Running)
             );
         }
@@ -240,9 +246,9 @@ mod tests {
             pod["spec"]["containers"][0]["livenessProbe"] = json!({});
             report(&mut nodes, &[pod]);
             let exit = nodes[0].unexplained.take().expect("it needs the log");
-            let warning = nodes[0].explain_exit(&exit, log);
+            nodes[0].explain_exit(&exit, log);
             assert_eq!(
-                (nodes[0].state().has_crashed(), warning.is_none()),
+                (nodes[0].state().has_crashed(), nodes[0].restarts.is_empty()),
                 (is_crash, is_crash),
                 "{log}"
             );
@@ -260,7 +266,7 @@ mod tests {
                 status: None
             }
         );
-        assert_eq!(report(&mut nodes, &[restarted(137, "Error", "30")]), [""; 0]);
+        assert_eq!(report(&mut nodes, &[restarted(137, "Error", "30")]), 0);
         assert_eq!(nodes[0].state(), NodeState::Running);
     }
 
