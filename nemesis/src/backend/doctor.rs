@@ -26,6 +26,8 @@ trait Host {
     fn run(&self, command: &[&str]) -> Option<Result<(), String>>;
     /// Whether the kernel supports this kind of link fault.
     fn links(&self, ability: Ability) -> Result<(), Unsupported>;
+    /// Whether the tracer can shift the clock of a process.
+    fn shifts_clocks(&self) -> bool;
     /// Whether the kernel accepts a duplicating netem beside another netem.
     fn mixes_duplication(&self) -> Result<(), Unsupported>;
 }
@@ -37,6 +39,10 @@ struct ThisMachine {
 }
 
 impl Host for ThisMachine {
+    fn shifts_clocks(&self) -> bool {
+        super::lab::can_shift_clocks()
+    }
+
     fn read(&self, path: &str) -> Option<String> {
         std::fs::read_to_string(path).ok()
     }
@@ -287,7 +293,11 @@ fn examined(here: &impl Host) -> Vec<Finding> {
             device("/dev/fuse", why_no_fuse),
         ),
         finding("/proc/sys", "nodes on localhost in the lab", writes_sysctls(here)),
-        finding("libfaketime", "clock faults in the lab", faketime(here).map(drop)),
+        finding(
+            "ptrace or libfaketime",
+            "clock faults in the lab",
+            changes_clocks(here),
+        ),
         finding("docker", "compose clusters", docker(here)),
         finding(
             "iptables in containers",
@@ -336,6 +346,13 @@ fn makes_namespaces(here: &impl Host) -> Result<(), Unsupported> {
     }
 }
 
+fn changes_clocks(here: &impl Host) -> Result<(), Unsupported> {
+    if here.shifts_clocks() {
+        return Ok(());
+    }
+    faketime(here).map(drop)
+}
+
 /// Returns the path of libfaketime.
 ///
 /// # Errors
@@ -358,7 +375,7 @@ fn faketime(here: &impl Host) -> Result<PathBuf, Unsupported> {
         .find(|path| here.exists(path));
     found.map(PathBuf::from).ok_or_else(|| {
         Unsupported::new(
-            "libfaketime is not installed",
+            "clock faults need ptrace on x86-64, or else libfaketime",
             "run: sudo apt-get install libfaketime",
         )
     })
@@ -439,6 +456,10 @@ mod tests {
     }
 
     impl Host for MockMachine {
+        fn shifts_clocks(&self) -> bool {
+            false
+        }
+
         fn read(&self, path: &str) -> Option<String> {
             self.files.get(path).cloned()
         }

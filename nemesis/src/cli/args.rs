@@ -255,7 +255,7 @@ pub(super) enum Verb {
         #[command(subcommand)]
         damage: DamageVerb,
     },
-    /// Skew the wall clock of nodes (requires a lab with libfaketime)
+    /// Skew the wall clock of nodes (requires a lab with --clocks)
     #[command(
         after_help = "Examples:\n  nemesis clock n1 jump --ms 60000\n  nemesis clock minority rate 1.5 --for 30s\n  nemesis clock one strobe --ms -500 --period 200ms"
     )]
@@ -459,7 +459,7 @@ pub(super) struct LabArgs {
     /// Put each node's data directory on a simulated disk, for power failures and disk faults
     #[arg(long)]
     pub(super) disks: bool,
-    /// Enable clock faults (requires libfaketime)
+    /// Enable clock faults
     #[arg(long)]
     pub(super) clocks: bool,
     /// The program and its arguments

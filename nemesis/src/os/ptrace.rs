@@ -42,6 +42,11 @@ impl Tracee {
         let _ = self.request(libc::PTRACE_CONT as _, signal);
     }
 
+    /// Resumes a thread that has entered a system call, and stops it again when the call returns.
+    pub(crate) fn finish_call(self) {
+        let _ = self.request(libc::PTRACE_SYSCALL as _, 0);
+    }
+
     /// Leaves a thread that a signal such as SIGSTOP has stopped in that state, until its process gets SIGCONT.
     pub(crate) fn listen(self) {
         let _ = self.request(libc::PTRACE_LISTEN as _, 0);
@@ -91,7 +96,7 @@ impl Tracee {
 
     /// Makes a ptrace request that takes no pointer. It uses the raw system call, because the type of the `request`
     /// parameter of `libc::ptrace` differs between glibc and musl.
-    fn request(self, request: i64, data: c_int) -> Result<(), Errno> {
+    pub(crate) fn request(self, request: i64, data: c_int) -> Result<(), Errno> {
         // SAFETY: the requests that come here take no pointer.
         let result = unsafe {
             libc::syscall(

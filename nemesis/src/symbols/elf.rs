@@ -80,6 +80,15 @@ impl<'a> Elf<'a> {
         }
     }
 
+    /// The address of a dynamic symbol, and the address at which the symbol table stores it.
+    pub(crate) fn dynamic_symbol(&self, name: &str) -> Option<(u64, u64)> {
+        const ENTRY_SIZE: u64 = 24;
+        const VALUE_OFFSET: u64 = 8;
+        let symbol = self.file.dynamic_symbols().find(|it| it.name() == Ok(name))?;
+        let entry = self.section(".dynsym")? + symbol.index().0 as u64 * ENTRY_SIZE;
+        Some((symbol.address(), entry + VALUE_OFFSET))
+    }
+
     pub(super) fn is_stripped(&self) -> bool {
         self.file.symbol_table().is_none()
     }

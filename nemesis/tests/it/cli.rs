@@ -82,14 +82,6 @@ fn run_in(folder: &Path, args: &[&str]) -> Output {
         .expect("nemesis runs")
 }
 
-/// The advice expected when clock faults are unavailable. It depends on whether libfaketime is installed.
-fn remedy_for_clocks() -> &'static str {
-    match nemesis::backend::doctor::find_faketime() {
-        Ok(_) => "nemesis lab --clocks",
-        Err(_) => "install libfaketime",
-    }
-}
-
 #[test]
 #[ignore = "needs FUSE"]
 fn faults_by_hand() {
@@ -132,7 +124,7 @@ fn faults_by_hand() {
     playground.refuses(&["kill", "n9"], "unknown node n9: the nodes are n1, n2, n3");
     playground.refuses(&["partition", "n1,n2/n2"], "n2 is named twice");
     playground.refuses(&["partition", "leader"], "no node reports a leader");
-    playground.refuses(&["clock", "n1", "jump", "--ms", "5"], remedy_for_clocks());
+    playground.refuses(&["clock", "n1", "jump", "--ms", "5"], "nemesis lab --clocks");
     playground.refuses(&["member", "remove", "n1"], "membership");
     playground.refuses(&["undo", "99"], "fault #99 is not active");
     playground.refuses(&["nonsense"], "unrecognized subcommand");
@@ -226,7 +218,7 @@ fn without_doing_it(playground: &Playground) {
     }
     // A dry run of an impossible fault fails with the same error as a real one.
     playground.refuses(&["kill-election", "--dry-run"], "no node reports a leader");
-    playground.refuses(&["clock", "n1", "rate", "2", "--dry-run"], remedy_for_clocks());
+    playground.refuses(&["clock", "n1", "rate", "2", "--dry-run"], "nemesis lab --clocks");
     playground.refuses(&["member", "add", "n1", "--dry-run"], "membership");
     playground.refuses(&["undo", "99", "--dry-run"], "fault #99 is not active");
     playground.refuses(&["lab", "--dry-run", "--", "true"], "not to `lab`");

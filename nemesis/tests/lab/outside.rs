@@ -81,11 +81,8 @@ tests! {
         scene.exits("disk", 0);
     }
 
-    #[ignore = "needs libfaketime"]
     fn clocks_jump_drift_and_strobe(scene) {
         scene.exits("clock", 0);
-        let left = scene.folder.path().join("n1/clock/faketime");
-        assert!(!left.exists(), "the clock file went with the lab");
     }
 
     #[ignore = "needs root and FUSE"]
@@ -97,7 +94,7 @@ tests! {
         killed_at_any_moment(scene, "hold");
     }
 
-    #[ignore = "needs FUSE and libfaketime"]
+    #[ignore = "needs FUSE"]
     fn sigkill_during_faults_leaves_nothing(scene) {
         killed_at_any_moment(scene, "break-all");
     }
@@ -352,11 +349,6 @@ fn killed_at_any_moment(scene: &Scene, scenario: &str) {
             "round {round} of seed {seed}: {:?}",
             mounts(&scene.folder)
         );
-        let clocks = (1..=5).map(|node| format!("n{node}/clock/faketime"));
-        let left: Vec<String> = clocks
-            .filter(|clock| scene.folder.path().join(clock).exists())
-            .collect();
-        assert!(left.is_empty(), "round {round} of seed {seed}: {left:?}");
         let text = std::fs::read_to_string(&journal).unwrap_or_default();
         let (begun, ended) = (r#""do":"begin""#, r#""do":"end""#);
         struck += usize::from(text.matches(begun).count() > text.matches(ended).count());

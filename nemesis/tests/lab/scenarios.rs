@@ -602,8 +602,6 @@ fn clock(lab: &Lab, folder: &Path) {
     assert!(strobed.bit, "{strobed:?}");
     assert!(nemesis.undo(strobed.id).expect("sets it right").healed);
     assert!(off(&n1).abs() < 1.0, "{}", off(&n1));
-    let clock_file = folder.join("n1/clock/faketime");
-    assert!(clock_file.exists(), "the lab sees it");
 }
 
 /// Every kind of link fault.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
+use crate::backend::lab::clock::Clock;
 use crate::backend::lab::disk::Disk;
 use crate::backend::lab::loopback::{needs_full_lab, works_on_loopback};
 use crate::backend::lab::machine::Machine;
@@ -330,13 +331,15 @@ impl Backend for LabBackend {
 
     fn set_clock(&mut self, node: &NodeId, fault: Option<ClockFault>) -> Result<Probe, BackendError> {
         let machine = self.lab.machine(node)?;
-        let clock = machine
-            .clock()
-            .ok_or_else(|| BackendError::unsupported("lab", Ability::Clock, node))?;
-        clock
-            .set(fault)
-            .map_err(BackendError::system(format!("setting the clock of node {node}")))?;
-        let (as_wanted, seen) = clock.trial();
+        let (as_wanted, seen) = match (machine.clock(), &machine.tracer) {
+            (Some(Clock::Traced), Some(tracer)) => tracer.set_clock(fault),
+            (Some(Clock::Preloaded(clock)), _) => {
+                let what = format!("setting the clock of node {node}");
+                clock.set(fault).map_err(BackendError::system(what))?;
+                clock.trial()
+            }
+            _ => return Err(BackendError::unsupported("lab", Ability::Clock, node)),
+        };
         Ok(Probe::trial(node, seen, as_wanted))
     }
 }

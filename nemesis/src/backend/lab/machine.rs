@@ -127,8 +127,10 @@ impl Machine {
         disk: Option<Disk>,
         clock: Option<Clock>,
     ) -> Arc<Machine> {
+        let shifts_clock = matches!(clock, Some(Clock::Traced));
+        let is_traced = shifts_clock || spec.functions.is_some();
         Arc::new(Machine {
-            tracer: (spec.functions.clone()).map(|pattern| Tracer::new(spec.id.clone(), pattern)),
+            tracer: is_traced.then(|| Tracer::new(spec.id.clone(), spec.functions.clone(), shifts_clock)),
             spec,
             was_wiped: AtomicBool::new(false),
             is_new: AtomicBool::new(true),
@@ -320,7 +322,7 @@ impl Machine {
             });
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.tree.prepare(&mut command);
-        if let Some(clock) = &self.clock {
+        if let Some(Clock::Preloaded(clock)) = &self.clock {
             clock.starting()?;
             command.envs(clock.env());
         }

@@ -64,7 +64,7 @@ use crate::fault::node::{NodeId, NodeState};
 use crate::os::namespace::{Namespace, probe_socket};
 
 pub use backend::LabBackend;
-pub use clock::can_be_fooled;
+pub use clock::can_change_clock_of;
 pub use disk::CallKind;
 pub use disk::caller::calling_thread;
 pub use enter::plain::enter_without_namespaces;
@@ -76,6 +76,7 @@ pub use replies::Replies;
 pub use spec::{Commands, DiskSpec, Forwarding, Launch, NodeSpec};
 pub use tap::{Fate, OnPacket, TappedPacket};
 pub use tcp::split_tcp;
+pub use tracer::can_shift_clocks;
 pub use tracer::delay::startup_clock;
 
 /// The maximum number of nodes in the lab's network.
@@ -142,7 +143,7 @@ pub struct LabOptions {
     /// Mount a simulated disk on each node's data directory, for power failures and other disk faults. When
     /// the lab stops, the disk's contents are copied to the directory.
     pub simulated_disks: bool,
-    /// Run the nodes under libfaketime, for clock faults. Each clock read then costs a few microseconds.
+    /// Prepare the nodes for clock faults.
     pub fake_clocks: bool,
 }
 
@@ -240,11 +241,6 @@ impl Lab {
         check_nodes(&nodes)?;
         let net = choose_net(options)?;
         let localhost = prepare_localhost(&specs, net)?;
-        let library = if options.fake_clocks {
-            Some(doctor::find_faketime()?)
-        } else {
-            None
-        };
         let mut ports = Vec::new();
         let mut sockets = Vec::new();
         let mut machines = Vec::new();
@@ -286,13 +282,9 @@ impl Lab {
             } else {
                 None
             };
-            let clock = match &library {
-                Some(library) => Some(
-                    clock::Clock::new(library, &spec.dir)
-                        .map_err(system(format!("setting up the clock of node {}", spec.id)))?,
-                ),
-                None => None,
-            };
+            let clock = options.fake_clocks.then(|| clock::Clock::new(&spec.dir));
+            let what = format!("setting up the clock of node {}", spec.id);
+            let clock = clock.transpose().map_err(system(what))?;
             machines.push(machine::Machine::new(spec, Some(namespace), disk, clock));
         }
         let network = if net == Net::Iptables {
@@ -438,9 +430,8 @@ impl Lab {
     /// Checks that clock faults can be injected.
     ///
     /// # Errors
-    /// If libfaketime is missing, was not enabled for this lab, or cannot intercept a node's program.
+    /// If they were not enabled for this lab, or cannot affect a node's program.
     pub fn can_fake_clocks(&self) -> Result<(), Unsupported> {
-        doctor::find_faketime()?;
         for machine in &self.inner.machines {
             if machine.clock().is_none() {
                 return Err(Unsupported::new(
@@ -449,7 +440,7 @@ impl Lab {
                 ));
             }
             (machine.commands().versions.iter().flatten())
-                .try_for_each(|launch| can_be_fooled(&launch.program))?;
+                .try_for_each(|launch| can_change_clock_of(&launch.program))?;
         }
         Ok(())
     }

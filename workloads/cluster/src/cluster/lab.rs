@@ -211,7 +211,7 @@ impl Cluster {
         };
         if wants(&[Ability::Clock]) {
             // Check the program itself here. The lab checks only the command's first word, which may be a shell.
-            lab::can_be_fooled(&plan.binary.path).context("clock faults are not possible here")?;
+            lab::can_change_clock_of(&plan.binary.path).context("clock faults are not possible here")?;
         }
         let watches_disk = |fault: &FaultSpec| match &fault.kind {
             nemesis::FaultKind::Storm { with } => with.contains(&nemesis::fault::StormPart::KillAtSave),

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use nemesis::backend::doctor::find_faketime;
-use nemesis::backend::lab::{MAX_NODES, can_be_fooled};
+use nemesis::backend::lab::{MAX_NODES, can_change_clock_of, can_shift_clocks};
 use nemesis::fault::Trigger;
 use nemesis::fault::target::Target;
 use nemesis::plan::{FAULT_NAMES, FaultPlan, OVERRIDABLE_FAULT_NAMES, Preset, specs_named, triggered_names};
@@ -234,15 +233,16 @@ pub(super) fn default_set(
         // A static build of `workloads` comes with a static kvnode. The next arm checks the programs of other systems.
         name if name.starts_with("clock")
             && cfg!(target_feature = "crt-static")
-            && system.node.cargo.is_some() =>
+            && system.node.cargo.is_some()
+            && !can_shift_clocks() =>
         {
             Some("this kvnode is statically linked, so libfaketime cannot change its clock".to_owned())
         }
         name if name.starts_with("clock") => {
             // Check both the command's first word and `program`, because the former may be just a shell.
             let programs = [program(system), system.program()];
-            let fooled = find_faketime().and_then(|_| programs.iter().try_for_each(|it| can_be_fooled(it)));
-            fooled.err().map(|why| why.to_string())
+            let refusal = programs.iter().find_map(|it| can_change_clock_of(it).err());
+            refusal.map(|why| why.to_string())
         }
         // The only member cannot be removed or rebuilt, and there is no other node to transfer leadership to.
         "membership" | "wipe" if nodes < 2 => Some("needs 2 nodes, and the cluster has 1".to_owned()),

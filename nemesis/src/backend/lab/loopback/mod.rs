@@ -136,9 +136,7 @@ pub fn works_on_loopback(ability: Ability, link: Option<&Link>) -> bool {
     match ability {
         Ability::Partition | Ability::Kill | Ability::Pause | Ability::Damage | Ability::Membership => true,
         Ability::Links => link.is_none_or(|link| Link { delay: None, ..*link }.is_good()),
-        // A killed node would leave libfaketime's shared memory behind on the machine.
-        Ability::Clock => false,
-        Ability::Loss | Ability::Bandwidth | Ability::PowerFailure | Ability::Disk => false,
+        Ability::Clock | Ability::Loss | Ability::Bandwidth | Ability::PowerFailure | Ability::Disk => false,
     }
 }
 

@@ -1,9 +1,11 @@
-//! Traces a node's processes with ptrace(2), to see which functions run and to hold a thread in one.
+//! Traces a node's processes with ptrace(2), to see which functions run, to hold a thread in one, and to shift their
+//! wall clock.
 //!
 //! The tracer removes a breakpoint at its first hit, so a function costs nothing once it has run. A hold sets the
 //! breakpoints of its functions again. The tracer is a thread of this process. If that thread ends, the kernel kills
 //! the traced processes, so that no process keeps running with breakpoints that nothing handles.
 
+mod deadlines;
 pub(super) mod delay;
 mod points;
 mod process;
@@ -11,6 +13,7 @@ mod session;
 mod stack_check;
 #[cfg(test)]
 mod tests;
+mod vdso;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
@@ -30,18 +33,22 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::backend::DiskTrap;
 use crate::backend::latch::Latch;
-use crate::fault::HoldPoint;
 use crate::fault::function::Function;
 use crate::fault::node::NodeId;
+use crate::fault::{ClockFault, HoldPoint};
 use crate::os::ptrace::Tracee;
 use process::Process;
 use session::Session;
+pub use vdso::can_shift_clocks;
+use vdso::{Shift, true_time};
 
 const OPTIONS: libc::c_int = libc::PTRACE_O_EXITKILL
     | libc::PTRACE_O_TRACECLONE
     | libc::PTRACE_O_TRACEFORK
     | libc::PTRACE_O_TRACEVFORK
-    | libc::PTRACE_O_TRACEEXEC;
+    | libc::PTRACE_O_TRACEEXEC
+    | libc::PTRACE_O_TRACESECCOMP
+    | libc::PTRACE_O_TRACESYSGOOD;
 
 /// The signal that interrupts the wait of a tracing thread.
 const WAKE: Signal = Signal::SIGURG;
@@ -50,7 +57,8 @@ const WAKE: Signal = Signal::SIGURG;
 #[derive(Debug)]
 pub(super) struct Tracer {
     node: NodeId,
-    pattern: String,
+    /// The functions to trace, if any.
+    pattern: Option<String>,
     state: Mutex<State>,
 }
 
@@ -72,20 +80,25 @@ struct State {
     failed_write: Option<io::Error>,
     /// Whether the tracer has killed the node at a breakpoint that it could not remove.
     has_killed: bool,
+    /// The node's wall clock. `None` if the tracer leaves that alone.
+    shift: Option<Shift>,
 }
 
 impl State {
-    /// Sets the breakpoints that new latches need, in the processes that the calling thread traces.
+    /// Sets the clock, and the breakpoints that new latches need, in the processes that the calling thread traces.
     fn refresh(&mut self) {
         let is_due = |it: &&mut Process| it.is_stale && it.tracer == thread::current().id();
         for process in self.processes.values_mut().filter(is_due) {
             process.is_stale = false;
+            if let Some(shift) = self.shift {
+                process.set_clock(shift);
+            }
             let written = process.set_breakpoints(|name| self.latches.iter().any(|it| is_watched(it, name)));
             self.failed_write = written.err().or(self.failed_write.take());
         }
     }
 
-    /// Interrupts the wait of each tracing thread that has breakpoints to set. Returns false if there is none.
+    /// Interrupts the wait of each tracing thread that has a process to refresh. Returns false if there is none.
     fn wake_threads(&self) -> bool {
         let is_due = |id| self.processes.values().any(|it| it.is_stale && it.tracer == id);
         let due = self
@@ -108,8 +121,11 @@ impl State {
 }
 
 impl Tracer {
-    pub(super) fn new(node: NodeId, pattern: String) -> Arc<Self> {
-        let state = Mutex::default();
+    pub(super) fn new(node: NodeId, pattern: Option<String>, shifts_clock: bool) -> Arc<Self> {
+        let state = Mutex::new(State {
+            shift: shifts_clock.then(|| Shift::new(None, true_time())),
+            ..State::default()
+        });
         Arc::new(Self { node, pattern, state })
     }
 
@@ -122,10 +138,18 @@ impl Tracer {
         // SAFETY: the handler does nothing.
         unsafe { sigaction(WAKE, &action) }?;
         let (mut ours, theirs) = UnixStream::pair()?;
+        let shifts_clock = self.state.lock().shift.is_some();
         let await_tracer = move || {
             (&theirs).write_all(&getpid().as_raw().to_ne_bytes())?;
-            (&theirs).read_exact(&mut [0])
+            let mut is_traced = [0];
+            (&theirs).read_exact(&mut is_traced)?;
+            if shifts_clock && is_traced == [1] {
+                deadlines::install_filter()?;
+            }
+            Ok(())
         };
+        // LeakSanitizer traces its own process at the exit, and fails if it cannot.
+        command.env("LSAN_OPTIONS", "detect_leaks=0");
         // SAFETY: between fork and exec only system calls are made, no memory is allocated and no lock is taken.
         unsafe { command.pre_exec(await_tracer) };
         let (tracer, (exit, status)) = (Arc::clone(self), channel());
@@ -144,7 +168,7 @@ impl Tracer {
                 )),
             };
             tracer.state.lock().refusal.clone_from(&refusal);
-            ours.write_all(&[0])?;
+            ours.write_all(&[refusal.is_none().into()])?;
             if refusal.is_none() {
                 Session::new(&tracer).run(child, &exit);
             }
@@ -163,16 +187,36 @@ impl Tracer {
     pub(super) fn watch(self: &Arc<Self>, latch: &Arc<Latch>) -> Result<DiskTrap, String> {
         let mut state = self.state.lock();
         state.latches.push(Arc::clone(latch));
-        state.processes.values_mut().for_each(|it| it.is_stale = true);
-        // Repeat the signal, because it is lost if it arrives just before a thread starts to wait.
-        while state.wake_threads() {
-            MutexGuard::unlocked(&mut state, || thread::sleep(Duration::from_micros(100)));
-        }
+        refresh_all(&mut state);
         let written = state.check_writes();
         drop(state);
         let (tracer, latch) = (Arc::clone(self), Arc::clone(latch));
         let trap = DiskTrap::new(move || tracer.state.lock().latches.retain(|it| !Arc::ptr_eq(it, &latch)));
         written.map(|()| trap)
+    }
+
+    /// Sets the clock of the node's processes, and of those that it starts later. Returns whether each has got it, and
+    /// what to tell the user.
+    pub(super) fn set_clock(&self, fault: Option<ClockFault>) -> (bool, String) {
+        let shift = Some(Shift::new(fault, true_time()));
+        let mut state = self.state.lock();
+        state.shift = shift;
+        refresh_all(&mut state);
+        if let Some(refusal) = &state.refusal {
+            return (fault.is_none(), format!("its clock cannot be set: {refusal}"));
+        }
+        let missed = state.processes.values().find(|it| it.shift != shift);
+        if let Some(process) = missed.filter(|_| fault.is_some()) {
+            return (false, format!("the clock of {} cannot be set", process.name()));
+        }
+        let names = BTreeSet::from_iter(state.processes.values().map(Process::name));
+        match names.is_empty() {
+            true => (true, "the clock is set for its next start".to_owned()),
+            false => (
+                true,
+                format!("the clock is set in {}", Vec::from_iter(names).join(", ")),
+            ),
+        }
     }
 
     /// Whether the tracer has killed the node since its last start, at a breakpoint that it could not remove.
@@ -198,13 +242,22 @@ impl Tracer {
     }
 }
 
+/// Has each tracing thread refresh its processes, and waits for that.
+fn refresh_all(state: &mut MutexGuard<'_, State>) {
+    state.processes.values_mut().for_each(|it| it.is_stale = true);
+    // Repeat the signal, because it is lost if it arrives just before a thread starts to wait.
+    while state.wake_threads() {
+        MutexGuard::unlocked(state, || thread::sleep(Duration::from_micros(100)));
+    }
+}
+
 /// Returns the functions that match the tracers' pattern, each with whether it has run on any node. If there are none,
 /// returns the reason as an error.
 pub(super) fn functions<'a>(
     tracers: impl Iterator<Item = &'a Arc<Tracer>>,
 ) -> Result<Vec<(Function, bool)>, String> {
     let (mut all, mut reasons) = (BTreeMap::new(), BTreeSet::new());
-    for tracer in tracers {
+    for (tracer, pattern) in tracers.filter_map(|it| Some((it, it.pattern.as_ref()?))) {
         let state = tracer.state.lock();
         state.check_writes()?;
         for (name, (function, has_run)) in &state.functions {
@@ -217,7 +270,7 @@ pub(super) fn functions<'a>(
             state
                 .processes
                 .values()
-                .filter_map(|it| it.why_no_points(&tracer.pattern)),
+                .filter_map(|it| it.why_no_points(pattern)),
         );
     }
     if reasons.is_empty() {

@@ -1,4 +1,4 @@
-//! The breakpoints in the memory of one traced process.
+//! The breakpoints and the clock in the memory of one traced process.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,6 +10,7 @@ use std::thread::{self, ThreadId};
 use nix::unistd::Pid;
 
 use super::points::{BREAKPOINT, Module, Point};
+use super::vdso::{Shift, Stub};
 use crate::fault::function::Function;
 use crate::os::process_tree::ThreadIds;
 use crate::os::ptrace::{Mapping, mapped_code};
@@ -22,7 +23,7 @@ pub(super) struct Process {
     pub(super) id: i32,
     /// The thread that traces it. Since Linux 7.1, no other may write to its code.
     pub(super) tracer: ThreadId,
-    /// Whether a new latch waits for that thread to set its breakpoints.
+    /// Whether a new latch or a clock fault waits for that thread.
     pub(super) is_stale: bool,
     shown: Pid,
     program: String,
@@ -30,6 +31,9 @@ pub(super) struct Process {
     auxv: Vec<u8>,
     memory: File,
     modules: Vec<(Mapping, Arc<Module>)>,
+    stub: Option<Stub>,
+    /// The clock that it has been given.
+    pub(super) shift: Option<Shift>,
 }
 
 fn open_memory(thread: &Path) -> io::Result<File> {
@@ -39,7 +43,7 @@ fn open_memory(thread: &Path) -> io::Result<File> {
 impl Process {
     /// Opens the memory of a thread's process, and finds the places for breakpoints in the files that it has mapped.
     /// Returns `None` if the process has exited.
-    pub(super) fn read(ids: &ThreadIds, pattern: &str) -> Option<Self> {
+    pub(super) fn read(ids: &ThreadIds, pattern: Option<&str>) -> Option<Self> {
         let folder = PathBuf::from(format!("/proc/{}", ids.shown_thread));
         let program = fs::read_link(folder.join("exe")).ok()?;
         let mut process = Self {
@@ -51,8 +55,12 @@ impl Process {
             auxv: fs::read(folder.join("auxv")).ok()?,
             memory: open_memory(&folder).ok()?,
             modules: Vec::new(),
+            stub: None,
+            shift: None,
         };
-        if !process.runs_a_script() {
+        if let Some(pattern) = pattern
+            && !process.runs_a_script()
+        {
             let with_points = |mapping: Mapping| (mapping.clone(), Module::of(&mapping, pattern));
             process.modules = mapped_code(ids.shown_thread)
                 .into_iter()
@@ -62,10 +70,34 @@ impl Process {
         Some(process)
     }
 
-    /// Keeps the points of `other`, if that is the same process earlier on, or is related to it by forks. Code may still
+    /// Prepares a process that has just called `exec` for clock faults. If that fails, [`Self::set_clock`] has no effect.
+    pub(super) fn install_stub(&mut self) {
+        self.stub = Stub::install(self.shown, &self.memory).ok();
+    }
+
+    pub(super) fn set_clock(&mut self, shift: Shift) {
+        let setting = self.stub.map(|it| it.setting(shift));
+        let is_set = setting.is_some_and(|(address, bytes)| self.write(address, &bytes).is_ok());
+        self.shift = is_set.then_some(shift);
+    }
+
+    pub(super) fn name(&self) -> &str {
+        symbols::base_name(&self.program)
+    }
+
+    pub(super) fn is_wall_clock_timer(&self, descriptor: i32) -> bool {
+        let info = fs::read_to_string(format!("/proc/{}/fdinfo/{descriptor}", self.shown));
+        info.is_ok_and(|it| it.lines().any(|line| line == "clockid: 0"))
+    }
+
+    /// Keeps the stub and the points of `other`, if that is the same process earlier on, or is related to it by forks. Code may still
     /// hold breakpoints after it was moved to anonymous memory, when `/proc` no longer shows its file.
     pub(super) fn inherit(&mut self, other: &Self) {
-        for (mapping, module) in other.modules.iter().filter(|_| other.auxv == self.auxv) {
+        if other.auxv != self.auxv {
+            return;
+        }
+        self.stub = self.stub.or(other.stub);
+        for (mapping, module) in &other.modules {
             if !module.points.is_empty() && self.modules.iter().all(|(own, _)| own != mapping) {
                 self.modules.push((mapping.clone(), Arc::clone(module)));
             }
@@ -79,7 +111,7 @@ impl Process {
     /// Returns the explanation to give if no function of this process matches `pattern`. Returns `None` for a shell or
     /// a shell utility, which is assumed to only start the system under test.
     pub(super) fn why_no_points(&self, pattern: &str) -> Option<String> {
-        let name = symbols::base_name(&self.program);
+        let name = self.name();
         let is_stripped =
             |(mapping, module): &(Mapping, Arc<Module>)| mapping.path == self.program && module.is_stripped;
         if symbols::is_shell(name) {
@@ -150,7 +182,7 @@ impl Process {
             pairs.all(|(now, original)| now == original || now == BREAKPOINT)
         };
         match self.word_at(address).is_some_and(is_intact) {
-            true => self.write(address, BREAKPOINT),
+            true => self.write(address, &[BREAKPOINT]),
             false => Ok(()),
         }
     }
@@ -161,9 +193,9 @@ impl Process {
         Some(u64::from_le_bytes(bytes))
     }
 
-    /// Writes one byte of code. It is no error if the process has exited or has unmapped that code.
-    pub(super) fn write(&self, address: u64, byte: u8) -> io::Result<()> {
-        let write = |memory: &File| memory.write_at(&[byte], address);
+    /// Writes to its memory. It is no error if the process has exited or has unmapped that address.
+    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> io::Result<()> {
+        let write = |memory: &File| memory.write_at(bytes, address);
         let Err(error) = write(&self.memory) else {
             return Ok(());
         };

@@ -14,6 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
+use super::deadlines::{self, Argument};
 use super::points::Point;
 use super::process::Process;
 use super::{State, Tracer, is_watched};
@@ -29,6 +30,9 @@ const FLAGS: usize = 18;
 const RSP: usize = 19;
 /// The carry flag and the zero flag. `jbe` jumps if either is set.
 const BELOW_OR_EQUAL: u64 = 0x41;
+
+/// The signal of a stop at the end of a system call.
+const CALL_RETURNED: c_int = libc::SIGTRAP | 0x80;
 
 /// How often the tracer looks for stops and releases while it holds a thread.
 const POLL: Duration = Duration::from_micros(250);
@@ -52,6 +56,8 @@ pub(super) struct Session<'a> {
     /// A cache of each thread's process, as the pid under which `/proc` lists it.
     processes: BTreeMap<Tracee, Pid>,
     held: Vec<Held>,
+    /// The threads that wait with a converted deadline.
+    converted: BTreeMap<Tracee, Argument>,
 }
 
 impl<'a> Session<'a> {
@@ -60,6 +66,7 @@ impl<'a> Session<'a> {
             tracer,
             processes: BTreeMap::new(),
             held: Vec::new(),
+            converted: BTreeMap::new(),
         }
     }
 
@@ -94,7 +101,11 @@ impl<'a> Session<'a> {
             0 if signal == libc::SIGTRAP && self.is_stuck(thread) == Some(true) => {
                 return self.kill_node(thread);
             }
+            0 if signal == CALL_RETURNED => self.restore_argument(thread),
             0 => return thread.resume(signal),
+            libc::PTRACE_EVENT_SECCOMP if self.convert_deadline(thread).is_some() => {
+                return thread.finish_call();
+            }
             libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => {
                 self.tracer.state.lock().paused.insert(thread);
                 return thread.listen();
@@ -102,12 +113,33 @@ impl<'a> Session<'a> {
             libc::PTRACE_EVENT_STOP => drop(self.tracer.state.lock().paused.remove(&thread)),
             libc::PTRACE_EVENT_EXEC => {
                 self.forget(thread);
-                self.load(thread);
+                self.load(thread, true);
             }
             libc::PTRACE_EVENT_FORK => drop(thread.new_child().and_then(|child| self.process_of(child))),
             _ => {}
         }
         thread.resume(0);
+    }
+
+    fn convert_deadline(&mut self, thread: Tracee) -> Option<()> {
+        let shift = self.tracer.state.lock().shift.filter(|it| !it.is_none())?;
+        let id = self.process_of(thread)?;
+        let mut registers = thread.registers()?;
+        let state = self.tracer.state.lock();
+        let process = state.processes.get(&id).filter(|it| it.shift.is_some())?;
+        let argument = deadlines::convert(process, &mut registers, shift)?;
+        thread.set_registers(registers);
+        self.converted.insert(thread, argument);
+        Some(())
+    }
+
+    fn restore_argument(&mut self, thread: Tracee) {
+        if let Some((register, value)) = self.converted.remove(&thread)
+            && let Some(mut registers) = thread.registers()
+        {
+            registers[register] = value;
+            thread.set_registers(registers);
+        }
     }
 
     /// Forgets a thread that has exited or called `exec`. For a main thread, also forgets its process, because the
@@ -116,6 +148,7 @@ impl<'a> Session<'a> {
         let mut state = self.tracer.state.lock();
         state.paused.remove(&thread);
         self.processes.remove(&thread);
+        self.converted.remove(&thread);
         state.processes.retain(|_, process| process.id != thread.0);
         self.held
             .retain(|held| state.processes.contains_key(&held.process));
@@ -127,19 +160,25 @@ impl<'a> Session<'a> {
         let known = self.processes.get(&thread).copied();
         let process = known.or_else(|| Some(process_of(Pid::from_raw(thread.0))?.shown_process))?;
         if !self.tracer.state.lock().processes.contains_key(&process) {
-            self.load(thread)?;
+            self.load(thread, false)?;
         }
         self.processes.insert(thread, process);
         Some(process)
     }
 
     /// Reads the points of a thread's process, and sets breakpoints in the functions that have not run yet or that a
-    /// latch watches.
-    fn load(&self, thread: Tracee) -> Option<()> {
+    /// latch watches. Also sets its clock.
+    fn load(&self, thread: Tracee, is_exec: bool) -> Option<()> {
         let ids = process_of(Pid::from_raw(thread.0))?;
-        let mut process = Process::read(&ids, &self.tracer.pattern)?;
+        let mut process = Process::read(&ids, self.tracer.pattern.as_deref())?;
         let state = &mut *self.tracer.state.lock();
         state.processes.values().for_each(|other| process.inherit(other));
+        if let Some(shift) = state.shift {
+            if is_exec {
+                process.install_stub();
+            }
+            process.set_clock(shift);
+        }
         for function in process.functions() {
             if !state.functions.contains_key(&function.name) {
                 state
@@ -175,7 +214,7 @@ impl<'a> Session<'a> {
             // emulate its `ret`, which lets the breakpoint stay in place.
             (registers[RIP], registers[RSP]) = (process.word_at(registers[RSP])?, registers[RSP] + 8);
             drop(state);
-            self.load(thread);
+            self.load(thread, false);
             thread.set_registers(registers);
             thread.resume(0);
             return Some(());
@@ -206,7 +245,7 @@ impl<'a> Session<'a> {
         let must_stop = match stays {
             true => pass_stack_check(&mut registers, address, point, own.is_some())?,
             false => {
-                process.write(address, point.code[0]).ok()?;
+                process.write(address, &point.code[..1]).ok()?;
                 registers[RIP] = address;
                 true
             }

@@ -38,7 +38,7 @@ impl Traced {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
         assert!(shell(folder.path(), build).status().unwrap().success(), "{build}");
-        let tracer = Tracer::new(NodeId::numbered(1), pattern.to_owned());
+        let tracer = Tracer::new(NodeId::numbered(1), Some(pattern.to_owned()), true);
         let mut command = shell(folder.path(), run);
         let exit = tracer.follow(&mut command).unwrap();
         let mut child = command
@@ -414,7 +414,7 @@ fn program_dies_with_its_tracer() {
 #[test]
 fn missing_program_is_an_error_of_its_start() {
     let mut command = Command::new("/nonexistent/program");
-    let exit = Tracer::new(NodeId::numbered(1), "*".to_owned())
+    let exit = Tracer::new(NodeId::numbered(1), Some("*".to_owned()), true)
         .follow(&mut command)
         .unwrap();
     assert_eq!(command.spawn().unwrap_err().kind(), io::ErrorKind::NotFound);
@@ -445,4 +445,70 @@ fn program_without_points_says_why() {
         assert!(why.contains(reason) && !why.contains("sh "), "{why}");
         traced.finish();
     }
+}
+
+/// For each line of input, prints what each clock function returns in itself and in a child, and then waits for 50 ms in
+/// each way that has an absolute deadline. It exits with 1 if a wait ends early.
+const CLOCKS: &str = r#"#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/time.h>
+#include <sys/timerfd.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+static long nanos(clockid_t id) { struct timespec t; clock_gettime(id, &t); return t.tv_sec * 1000000000 + t.tv_nsec; }
+static void wait_in(int way) {
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static pthread_cond_t never = PTHREAD_COND_INITIALIZER;
+    long began = nanos(CLOCK_MONOTONIC), end = nanos(CLOCK_REALTIME) + 50000000, count;
+    struct itimerspec timer = {.it_value = {end / 1000000000, end % 1000000000}};
+    int file = timerfd_create(CLOCK_REALTIME, 0);
+    pthread_mutex_lock(&lock);
+    if (way == 0) while (!pthread_cond_timedwait(&never, &lock, &timer.it_value)) {}
+    if (way == 1) while (clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &timer.it_value, 0)) {}
+    if (way == 2 && (timerfd_settime(file, TFD_TIMER_ABSTIME, &timer, 0) || read(file, &count, 8) < 0)) exit(2);
+    pthread_mutex_unlock(&lock);
+    if (nanos(CLOCK_MONOTONIC) - began < 40000000) exit(1);
+}
+int main(void) {
+    while (getchar() != EOF) {
+        if (!fork()) return dprintf(1, "%ld\n", nanos(CLOCK_REALTIME) / 1000000000), _exit(0), 0;
+        wait(0);
+        struct timeval day;
+        gettimeofday(&day, 0);
+        dprintf(1, "%ld\n%ld\n", (long)day.tv_sec, (long)time(0));
+        if (system("date +%s")) return 3;
+        for (int way = 0; way < 3; way++) wait_in(way);
+        dprintf(1, "waited\n");
+    }
+}
+"#;
+
+#[test]
+fn clock_jumps_in_every_function_and_child_and_deadlines_follow() {
+    let mut traced = Traced::start(
+        &[("main.c", CLOCKS)],
+        "cc -pthread main.c",
+        "exec ./a.out",
+        "nothing",
+    );
+    for offset in [0, 86_400, -86_400, 0] {
+        let (is_set, seen) = traced.tracer.set_clock(Some(ClockFault::Jump {
+            offset_ms: offset * 1000,
+        }));
+        assert!(is_set, "{seen}");
+        let earliest = true_time() / 1_000_000_000;
+        traced.send();
+        for _ in 0..4 {
+            let shown = traced.line().parse::<i64>().unwrap() - offset;
+            assert!(
+                (earliest..=true_time() / 1_000_000_000).contains(&shown),
+                "{offset}: {shown}"
+            );
+        }
+        assert_eq!(traced.line(), "waited");
+    }
+    assert_eq!(traced.finish().code(), Some(0));
+    assert!(can_shift_clocks());
 }

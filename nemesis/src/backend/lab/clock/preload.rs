@@ -2,13 +2,10 @@
 //!
 //! libfaketime reads a file on every clock access: `+60.0 x1` is a minute ahead, and `+0 x1.5` runs 50%
 //! faster. It applies the rate from the start of the process, so a rate that is set later needs an offset
-//! that cancels the drift up to that point. Monotonic clocks are not faked, because they never run backwards
-//! on a real machine.
+//! that cancels the drift up to that point.
 
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{Read, Write as _};
-use std::os::unix::fs::FileExt;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -21,6 +18,7 @@ use parking_lot::Mutex;
 use crate::backend::Unsupported;
 use crate::fault::ClockFault;
 use crate::os::search_path::{find_file, path_folders};
+use crate::symbols::{self, Elf};
 
 /// The real time over which a clock's rate is measured.
 const STRETCH: Duration = Duration::from_millis(300);
@@ -278,72 +276,23 @@ impl Drop for Strobe {
     }
 }
 
-/// Checks that libfaketime can intercept the program's clock reads.
-///
-/// # Errors
-/// If the program is statically linked or written in Go.
-pub fn can_be_fooled(program: &Path) -> Result<(), Unsupported> {
+/// Checks that libfaketime can intercept the program's clock reads. A script is assumed to allow it.
+pub(super) fn can_intercept(program: &Path) -> Result<(), Unsupported> {
     let found = find_file(program, path_folders()).unwrap_or_else(|| program.to_owned());
-    if has_interpreter(&found) == Some(false) {
-        return Err(Unsupported::new(
-            format!(
-                "{} is a static binary, which libfaketime cannot intercept",
-                found.display()
-            ),
-            "link it dynamically",
-        ));
-    }
-    if is_go_binary(&found) == Some(true) {
-        return Err(Unsupported::new(
-            format!(
-                "{} is written in Go, which reads the time without libc, so libfaketime cannot intercept it",
-                found.display()
-            ),
-            "run without clock faults",
-        ));
-    }
-    Ok(())
-}
-
-/// Whether an ELF file was produced by the Go linker; `None` if it is not an ELF file. Go programs read the
-/// time from the vDSO even when they link libc for name and user lookups.
-fn is_go_binary(path: &Path) -> Option<bool> {
-    const MARKS: [&[u8]; 2] = [b".go.buildinfo", b".note.go.buildid"];
-    let file = File::open(path).ok()?;
-    let bytes = |at: u64, length: u64| {
-        let mut bytes = vec![0; usize::try_from(length.min(1 << 20)).ok()?];
-        file.read_exact_at(&mut bytes, at).ok()?;
-        Some(bytes)
+    let file = std::fs::read(&found).unwrap_or_default();
+    let obstacle = match Elf::parse(&file) {
+        Some(elf) if symbols::is_go(&elf) => "is written in Go",
+        Some(elf) if elf.section(".interp").is_none() => "is a static binary",
+        Some(elf) if elf.dynamic_symbol("__asan_init").is_some() => "has AddressSanitizer",
+        _ => return Ok(()),
     };
-    let half = |at: u64| Some(u64::from(u16::from_le_bytes(bytes(at, 2)?.try_into().ok()?)));
-    let long = |at: u64| Some(u64::from_le_bytes(bytes(at, 8)?.try_into().ok()?));
-    if bytes(0, 6)? != b"\x7fELF\x02\x01" {
-        return None;
-    }
-    // Find the header of the section name table by its index in the section table.
-    let names = long(40)?.checked_add(half(58)? * half(62)?)?;
-    let names = bytes(long(names + 24)?, long(names + 32)?)?;
-    Some(names.split(|byte| *byte == 0).any(|name| MARKS.contains(&name)))
-}
-
-/// Whether an ELF file requests a dynamic linker; `None` if it is not an ELF file, such as a script.
-fn has_interpreter(path: &Path) -> Option<bool> {
-    const PT_INTERP: u32 = 3;
-    let mut head = Vec::new();
-    File::open(path)
-        .ok()?
-        .take(64 * 1024)
-        .read_to_end(&mut head)
-        .ok()?;
-    if !head.starts_with(b"\x7fELF\x02\x01") {
-        return None;
-    }
-    let bytes = |at: usize, length: usize| head.get(at..at + length);
-    let half = |at: usize| Some(usize::from(u16::from_le_bytes(bytes(at, 2)?.try_into().ok()?)));
-    let table = u64::from_le_bytes(bytes(32, 8)?.try_into().ok()?) as usize;
-    let (size, count) = (half(54)?, half(56)?);
-    let kind = |k: usize| Some(u32::from_le_bytes(bytes(table + k * size, 4)?.try_into().ok()?));
-    Some((0..count).any(|k| kind(k) == Some(PT_INTERP)))
+    Err(Unsupported::new(
+        format!(
+            "{} {obstacle}, so libfaketime cannot change its clock",
+            found.display()
+        ),
+        "use an x86-64 machine that allows ptrace, or run without clock faults",
+    ))
 }
 
 #[cfg(test)]
@@ -351,42 +300,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn static_and_dynamic_programs_are_distinguished() {
-        let this = std::env::current_exe().expect("this program");
-        assert_eq!(has_interpreter(&this), Some(true));
+    fn static_program_is_refused() {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        let script = dir.path().join("script");
-        std::fs::write(&script, "#!/bin/sh\n").expect("writable");
-        assert_eq!(has_interpreter(&script), None);
-        let mut bare = vec![0u8; 64];
-        bare[..6].copy_from_slice(b"\x7fELF\x02\x01");
-        std::fs::write(&script, &bare).expect("writable");
-        assert_eq!(has_interpreter(&script), Some(false));
+        std::fs::write(dir.path().join("main.c"), "void _start(void) {}").expect("writable");
+        let mut build = Command::new("cc");
+        build.args(["-static", "-nostdlib", "main.c"]).current_dir(&dir);
+        assert!(build.status().expect("a C compiler").success());
+        let refusal = can_intercept(&dir.path().join("a.out")).expect_err("it is static");
+        assert!(refusal.reason.contains("static binary"), "{refusal}");
+        assert_eq!(can_intercept(Path::new("date")), Ok(()));
+        assert_eq!(can_intercept(&dir.path().join("main.c")), Ok(()));
     }
 
     #[test]
-    fn go_programs_are_recognized_by_their_section_names() {
-        let this = std::env::current_exe().expect("this program");
-        assert_eq!(is_go_binary(&this), Some(false));
+    #[ignore = "needs libfaketime"]
+    fn preloaded_program_sees_a_jump() {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        let program = dir.path().join("program");
-        for (names, of_go) in [
-            (&b"\0.text\0.note.go.buildid\0"[..], true),
-            (b"\0.text\0.go.buildinfo\0", true),
-            (b"\0.text\0.going\0", false),
-        ] {
-            let mut elf = vec![0u8; 64 + 2 * 64];
-            elf[..6].copy_from_slice(b"\x7fELF\x02\x01");
-            // The section table follows the header and has 64-byte entries. The second entry is the name
-            // table.
-            (elf[40], elf[58], elf[60], elf[62]) = (64, 64, 2, 1);
-            (elf[128 + 24], elf[128 + 32]) = (192, names.len() as u8);
-            elf.extend(names);
-            std::fs::write(&program, elf).expect("writable");
-            assert_eq!(is_go_binary(&program), Some(of_go), "{names:?}");
-        }
-        std::fs::write(&program, "#!/bin/sh\n").expect("writable");
-        assert_eq!(is_go_binary(&program), None);
+        let library = crate::backend::doctor::find_faketime().expect("installed");
+        let clock = Clock::in_folder(&library, dir.path()).expect("writable");
+        clock
+            .set(Some(ClockFault::Jump { offset_ms: 3_600_000 }))
+            .expect("writable");
+        let offsets = clock.offsets(&[Duration::ZERO]).expect("`date` runs");
+        assert!((3500.0..3700.0).contains(&offsets[0]), "{offsets:?}");
     }
 
     #[test]
