@@ -125,6 +125,10 @@ pub struct RunSpec {
     /// Measure latency from each operation's scheduled start, so that stalls count (avoids coordinated omission)
     #[arg(long, help_heading = LOAD)]
     pub open_loop: bool,
+    /// Send few requests while the run only waits, as for an election or a restart, and the full rate around each event. A
+    /// hunt does this for its light loads
+    #[arg(long, conflicts_with = "open_loop", help_heading = LOAD)]
+    pub trickle: bool,
     /// Spacing of operations: even, stagger (random intervals) or burst:N (N at once)
     #[arg(long, default_value_t = Arrivals::Even, value_name = "HOW", help_heading = LOAD)]
     #[serde(with = "text")]

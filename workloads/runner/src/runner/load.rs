@@ -15,6 +15,7 @@ use ordeal_model::{Load, LoadOptions, System, write_whole};
 use super::clients::checks;
 use super::clients::rereads::Rereads;
 use super::clients::steering::{Steered, Steering};
+use super::clients::trickle::Trickle;
 use super::clients::workers::{Workers, client_threads};
 use super::driver::Driver;
 use super::driver::events::Events;
@@ -147,7 +148,9 @@ impl Run<'_> {
         };
         let config = self.config;
         let rereads = !config.is_shaped() && config.own.is_none();
-        let load = Rereads::new(load, driver.returned(), rereads);
+        let observer = config.trickle.then(|| recording.observer.clone());
+        let load = Trickle::new(load, observer, recording.recorder.clone());
+        let load = Rereads::new(Box::new(load), driver.returned(), rereads);
         let load = checks::Checks::new(
             load,
             driver.check.clone(),

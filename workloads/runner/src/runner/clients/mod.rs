@@ -8,4 +8,5 @@ pub(super) mod sampled;
 pub(super) mod scheduling;
 pub(super) mod steering;
 pub(super) mod timer;
+pub(super) mod trickle;
 pub(super) mod workers;

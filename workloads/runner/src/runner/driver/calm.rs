@@ -28,7 +28,7 @@ impl Driver<'_> {
                 if first_write.is_none() && !self.run.observer.writers(healed).is_empty() {
                     first_write = Some(self.now());
                 }
-                self.tick(self.now()).await;
+                self.idle(self.now()).await;
             }
         };
         let is_ready = tokio::select! {
@@ -46,6 +46,7 @@ impl Driver<'_> {
         }
         self.ready_since = (is_ready == Some(true)).then(|| self.now());
         if is_ready == Some(true) {
+            self.run.observer.tempo.event(self.now());
             Note::Ready {}.record(&self.run.recorder, "ready");
         }
         self.keep_quiet(healed).await;

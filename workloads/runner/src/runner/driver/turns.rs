@@ -75,7 +75,7 @@ impl Driver<'_> {
                 }
                 Action::Start | Action::StartWhenServing if self.awaits_action() => self.tick(now).await,
                 Action::Recover => self.recover(ready()).await,
-                Action::Wait => self.tick(now).await,
+                Action::Wait => self.idle(now).await,
                 Action::StartWhenServing => {
                     if self.await_writes(now.saturating_sub(JUST_NOW)).await {
                         self.start_next(&ready).await;
@@ -103,6 +103,15 @@ impl Driver<'_> {
             self.await_last_recovery().await;
             self.run.stop.send_replace(true);
         }
+    }
+
+    /// Sleeps for a tick in which the driver needs no requests, unless a trigger or an action does.
+    pub(super) async fn idle(&self, now: Duration) {
+        let tempo = &self.run.observer.tempo;
+        if self.waiting.is_empty() && self.actions.is_empty() {
+            tempo.idle(now, self.pacing.appointments().filter(|it| *it > now).min());
+        }
+        self.tick(now).await;
     }
 
     /// After the branch of a simulated run: lets the active faults end as usual, starts no other, and stops the load.

@@ -11,3 +11,4 @@ pub(super) mod points;
 pub(super) mod sides;
 pub(super) mod storm;
 pub(super) mod takeover;
+pub(super) mod tempo;

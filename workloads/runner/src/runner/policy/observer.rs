@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::sides::Nodes;
 use super::storm::traffic::Traffic;
+use super::tempo::Tempo;
 
 /// A write that takes longer than this counts as stalled.
 const SLOW: Duration = Duration::from_millis(500);
@@ -25,6 +26,7 @@ pub(crate) struct Observer {
     state: Mutex<State>,
     /// Set while a storm is in progress.
     pub storm: Mutex<Option<Traffic>>,
+    pub(crate) tempo: Tempo,
     /// Ends the load when a node reports lost data.
     stop: Option<watch::Sender<bool>>,
 }
@@ -83,6 +85,7 @@ impl Observer {
         Self {
             state: Mutex::default(),
             storm: Mutex::default(),
+            tempo: Tempo::default(),
             stop,
         }
     }
@@ -148,9 +151,11 @@ impl Observer {
                 writes.latest = writes.latest.max(Some(from));
                 state.first_acknowledged.get_or_insert(to);
                 state.accepts_refusals = false;
+                self.tempo.acknowledged(to);
             }
             _ if state.accepts_refusals && is_refusal => {
                 state.refusals = (state.refusals.0 + 1, state.refusals.1.max(Some(from)));
+                self.tempo.acknowledged(to);
             }
             Outcome::Fail { .. } | Outcome::Info { .. } if start.is_some() && to - from > SLOW => {
                 state.nodes.entry(asked).or_default().stuck = Some((from, to));

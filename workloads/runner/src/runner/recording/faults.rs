@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use checker::history::Nanos;
 use nemesis::backend::lab::Lab;
@@ -16,6 +17,7 @@ use ordeal_model::{Member, redact};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::runner::policy::observer::Observer;
 use crate::runner::process::progress::Live;
 
 /// How many file calls of a killed node the history keeps.
@@ -37,6 +39,7 @@ fn is_on_full_disk(file: &Path) -> bool {
 pub(crate) struct Watch {
     recorder: Arc<Recorder>,
     live: Arc<Live>,
+    observer: Arc<Observer>,
     in_force: Arc<Mutex<BTreeMap<FaultId, String>>>,
     /// How often a fault has begun or ended.
     pub(crate) changes: Arc<AtomicUsize>,
@@ -47,10 +50,16 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// If `stop` is given, a node crash ends the load through it, since the run is then invalid in any case.
-    pub(crate) fn new(recorder: Arc<Recorder>, live: Arc<Live>, stop: Option<watch::Sender<bool>>) -> Self {
+    pub(crate) fn new(
+        recorder: Arc<Recorder>,
+        live: Arc<Live>,
+        observer: Arc<Observer>,
+        stop: Option<watch::Sender<bool>>,
+    ) -> Self {
         Self {
             recorder,
             live,
+            observer,
             in_force: Arc::default(),
             changes: Arc::default(),
             stop,
@@ -160,6 +169,7 @@ impl Watch {
         }
         if matches!(record, Record::Applied(_) | Record::Undone(_)) {
             self.changes.fetch_add(1, Ordering::Relaxed);
+            self.observer.tempo.event(Duration::from_nanos(now.0));
         }
         let mut in_force = self.in_force.lock();
         match record {

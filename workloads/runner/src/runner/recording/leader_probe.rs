@@ -19,6 +19,8 @@ use crate::runner::policy::observer::{Claim, Observer};
 const EVERY: Duration = Duration::from_millis(200);
 /// The interval during a storm, and while the storm waits for the node's side to elect a leader.
 const IN_STORM: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(8));
+/// The shortest such intervals while the load is a trickle.
+const WHILE_WAITING: (Duration, Duration) = (Duration::from_millis(400), Duration::from_millis(80));
 /// A node that does not respond within this time is recorded as silent.
 const TIMEOUT: Duration = Duration::from_millis(400);
 /// How many characters of a response are recorded.
@@ -30,6 +32,7 @@ struct Poller {
     observer: Arc<Observer>,
     faults: Watch,
     terms: Mutex<LeaderTerms>,
+    trickles: bool,
 }
 
 /// Spawns a task that polls until it is aborted.
@@ -44,6 +47,7 @@ pub(crate) fn watch(prober: LeaderProber, config: &Settings, recording: &Recordi
         observer: recording.observer.clone(),
         faults: recording.faults.clone(),
         terms: Mutex::new(LeaderTerms::new(is_forbidden)),
+        trickles: config.trickle,
     });
     // Each node has its own task, so that a silent node does not delay the others.
     let nodes = poller.prober.nodes().enumerate();
@@ -80,6 +84,10 @@ impl Poller {
                     self.confirm(place, &node, term).await;
                 }
             }
+            let now = Duration::from_nanos(self.recorder.now().0);
+            if claim.is_some_and(|it| it.leads && !was_leader) {
+                self.observer.tempo.event(now);
+            }
             was_leader = claim.map_or(was_leader, |claim| claim.leads);
             let in_storm = self
                 .observer
@@ -87,7 +95,10 @@ impl Poller {
                 .lock()
                 .as_ref()
                 .map(|storm| storm.electing.contains(&place));
+            let is_waiting = self.trickles && self.observer.tempo.is_waiting(now);
             let pause = match in_storm {
+                Some(true) if is_waiting => WHILE_WAITING.1,
+                Some(false) if is_waiting => WHILE_WAITING.0,
                 None => idle::pause(EVERY, &self.recorder),
                 Some(false) => IN_STORM.0,
                 Some(true) => IN_STORM.1,

@@ -168,7 +168,13 @@ impl Run<'_> {
             None => Recorder::create(&path, header, Some(judge.events))?,
         };
         let recorder = Arc::new(recorder);
-        let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
+        let observer = Arc::new(Observer::new(stop_early.clone()));
+        let faults = Watch::new(
+            recorder.clone(),
+            live.clone(),
+            observer.clone(),
+            stop_early.clone(),
+        );
         faults.over(
             &mut self.cluster.nemesis.lock(),
             &self.cluster.members,
@@ -190,7 +196,7 @@ impl Run<'_> {
             stop,
             violation: judge.violated,
             faults,
-            observer: Arc::new(Observer::new(stop_early)),
+            observer,
         })
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct Load {
     pub(crate) check_gap: Option<Duration>,
     #[serde(with = "text", skip_serializing_if = "Option::is_none")]
     pub(crate) quiet_period: Option<Duration>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) trickle: bool,
 }
 
 impl Load {
@@ -48,6 +50,7 @@ impl Load {
         let open = &mut spec.omitted;
         // Phases, weights and reserved clients constrain each other, the rate and the number of clients.
         if spec.phases.is_empty() {
+            spec.trickle |= self.trickle && !spec.open_loop;
             fill(open, Flag::Rate, &mut spec.rate, self.rate);
         }
         if spec.reserve.is_empty() {

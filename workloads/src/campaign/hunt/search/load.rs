@@ -145,6 +145,8 @@ pub(crate) fn choose(
         return load;
     }
     let is_storm = matches!(style, Style::Storm | Style::Saves);
+    // A guest skips its idle time anyway.
+    load.trickle = (is_storm || style.is_light()) && space.config.simulation.is_none();
     // A client program is a process for each client, which is slow to start. Transactions need many to interleave.
     let mut clients = match space.has_client_program && !workload.is_transactional() {
         true => picker.pick(&[12, 12, 6, 30]),

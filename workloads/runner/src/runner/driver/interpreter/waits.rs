@@ -76,6 +76,7 @@ impl Driver<'_> {
         let (began, limit) = (self.now(), self.limit_of(step));
         let chosen = match condition {
             Condition::Time(Span(time)) => {
+                self.run.observer.tempo.idle_until(began + time);
                 self.sleep_until(began + time).await;
                 let is_over = self.now() >= began + time || !self.stopped();
                 return is_over.then(Vec::new).ok_or_else(|| LOAD_ENDED.to_owned());
