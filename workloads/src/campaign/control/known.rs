@@ -68,7 +68,11 @@ pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Resu
             });
         }
     }
-    if request.may_hide_loss {
+    let (mut evidence, mut not_checked) = (Vec::new(), Vec::new());
+    let mut excluded = config.except.iter().chain(&config.system.scope.except);
+    if request.may_hide_loss && excluded.any(|it| it == WRITE_ONCE.name) {
+        not_checked.push(format!("a `lost-write`, since {} is excluded", WRITE_ONCE.name));
+    } else if request.may_hide_loss {
         variants.push(Variant {
             recipe: original.clone(),
             has_same_load: false,
@@ -76,7 +80,6 @@ pub(super) fn run(controls_of: &Controls<'_>, request: &KnownBugRequest) -> Resu
             blind_spot: "a `lost-write` that needs a key to be written twice".to_owned(),
         });
     }
-    let (mut evidence, mut not_checked) = (Vec::new(), Vec::new());
     for (number, variant) in (1..).zip(variants) {
         let Variant {
             recipe,

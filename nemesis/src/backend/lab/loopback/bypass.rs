@@ -52,9 +52,11 @@ impl Detector {
                 return (shared.machines.len() > 1).then(|| failed(node, HIDDEN));
             }
             let over_tcp = self.search(shared, &table, &open).map(|(node, to)| {
-                let seen =
-                    format!("a connection to {to} bypasses the proxies, unless the node itself made it");
-                (node, format!("{seen}: {FIX}"))
+                let seen = format!("a connection to {to} bypasses the proxies: {FIX}");
+                (
+                    node,
+                    format!("{seen}. If the node connects to itself there, use the full lab"),
+                )
             });
             let found = over_tcp
                 .or_else(|| over_udp(&open))

@@ -77,7 +77,7 @@ impl Shift {
             None => {}
             Some(ClockFault::Jump { offset_ms }) => shift.offset = offset_ms.saturating_mul(1_000_000),
             Some(ClockFault::Rate { rate }) => {
-                shift.drift = ((rate - 1.0) * f64::from(DRIFT_BITS).exp2()) as i64
+                shift.drift = ((rate - 1.0) * f64::from(DRIFT_BITS).exp2()) as i64;
             }
             Some(ClockFault::Strobe { offset_ms, period }) => {
                 shift.offset = offset_ms.saturating_mul(1_000_000);
