@@ -11,9 +11,11 @@ const MOST: usize = 32;
 /// The minimum number of processors that a cluster is assumed to need. Even a mostly idle cluster has a burst of load
 /// whenever a node starts.
 const LEAST_PROCESSORS: f64 = 0.25;
+/// The same under a [`Throttle`], which notices such bursts.
+const LEAST_THROTTLED: f64 = 0.08;
 /// The share of the available memory that the clusters may use.
 const MEMORY_SHARE: f64 = 0.6;
-/// Without `--jobs`, the number of clusters is at most this multiple of the largest number at which a run has been
+/// Without `--jobs` or a [`Throttle`], the number of clusters is at most this multiple of the largest number at which a run has been
 /// measured.
 const GROWTH: usize = 4;
 /// The machine is full if the clusters use this share of its processors.
@@ -76,9 +78,12 @@ impl Limit {
     /// The number of clusters to run now. `runs` are the measured runs, oldest first.
     pub(super) fn width(self, machine: Machine, runs: &[Usage], throttle: Throttle) -> usize {
         let filling = |each: f64| machine.processors as f64 / each;
+        let tried = runs.iter().map(|it| it.clusters).max().unwrap_or(0);
         let width = match (self.is_throttled, self.is_fitted) {
             (true, _) => fitting(machine, filling(least_processors_of(runs)).ceil(), runs).min(throttle.0),
-            (_, true) => fitting(machine, filling(processors_of(runs)).round(), runs).min(ceiling(runs)),
+            (_, true) => fitting(machine, filling(processors_of(runs)).round(), runs)
+                .min(tried * GROWTH)
+                .min(ceiling(runs)),
             _ => ceiling(runs),
         };
         width.clamp(1, self.most)
@@ -128,16 +133,17 @@ fn processors_of(runs: &[Usage]) -> f64 {
 fn least_processors_of(runs: &[Usage]) -> f64 {
     let alone = runs.iter().filter(|it| it.clusters == 1);
     let used = alone.map(|it| it.processor_s / it.wall_s.max(f64::EPSILON));
-    used.reduce(f64::min).unwrap_or(0.0).max(LEAST_PROCESSORS)
+    used.reduce(f64::min).unwrap_or(0.0).max(LEAST_THROTTLED)
 }
 
 /// Returns how many clusters fit the machine, if its processors suffice for `by_processors`, and each needs the memory
 /// that `runs` have used. Returns 0 if no run has been measured yet.
 fn fitting(machine: Machine, by_processors: f64, runs: &[Usage]) -> usize {
-    let memory = runs.iter().map(|it| it.memory).max().unwrap_or(0).max(1);
-    let by_memory = machine.memory as f64 * MEMORY_SHARE / memory as f64;
-    let tried = runs.iter().map(|it| it.clusters).max().unwrap_or(0);
-    (by_processors.min(by_memory) as usize).min(tried * GROWTH)
+    let Some(memory) = runs.iter().map(|it| it.memory).max() else {
+        return 0;
+    };
+    let by_memory = machine.memory as f64 * MEMORY_SHARE / memory.max(1) as f64;
+    by_processors.min(by_memory) as usize
 }
 
 /// Returns an upper bound on the number of clusters, based on which `runs` were starved of processor time.
@@ -217,6 +223,13 @@ pub(super) mod tests {
             throttle = throttle.after(machine, running, processors, is_starved);
             assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), expected);
         }
+    }
+
+    #[test]
+    fn hunt_runs_many_cheap_clusters_without_waiting_for_one_to_end() {
+        let (machine, runs) = (machine(2, 64), [run(0.1, 1, false)]);
+        let throttle = Throttle::new(machine).after(machine, 15, 1.0, false);
+        assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), 16);
     }
 
     #[test]

@@ -28,7 +28,7 @@ use crate::campaign::results::Verdict;
 const SAMPLE: Duration = Duration::from_secs(1);
 /// How long, in seconds, the load of a run in progress must have lasted before the run's resource usage is taken as
 /// representative. A cluster that is still starting may use far less than it will under load.
-const TELLING_S: f64 = 10.0;
+const TELLING_S: f64 = 6.0;
 /// A run's load is assumed to have begun after this many seconds, even if its history cannot be seen.
 const LONGEST_START_S: f64 = 60.0;
 /// The minimum time between the starts of two runs. A cluster's load peaks while it starts, so this spreads the peaks.

@@ -84,9 +84,17 @@ impl<'a> Search<'a> {
         {
             self.add_owed(goal, &mut items);
         }
+        // A sweep takes many runs, so the early ones take turns.
+        let swept = |scenario: Scenario| match scenario.row().list {
+            Some(List::Holds) => self
+                .runs(|it| it.includes(scenario))
+                .map(|it| it.experiment.length.0)
+                .sum(),
+            _ => Duration::ZERO,
+        };
         items.sort_by_key(|it| match it.scenario {
             Some(_) if it.is_workload => (1, it.cost),
-            Some(scenario) if (scenario.row().is_first)(self.space) => (0, Duration::ZERO),
+            Some(scenario) if (scenario.row().is_first)(self.space) => (0, swept(scenario)),
             Some(_) if it.is_owed => (1, it.cost),
             Some(_) => (2, it.cost),
             None => (3, Duration::ZERO),

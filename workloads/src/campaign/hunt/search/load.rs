@@ -78,6 +78,11 @@ impl Style {
         Self::LIGHT.contains(&self)
     }
 
+    /// Whether its rate may be more than the system can take.
+    pub(crate) fn is_heavy(self) -> bool {
+        matches!(self, Self::Races | Self::Fill | Self::Flood)
+    }
+
     pub(crate) fn is_usual(self) -> bool {
         matches!(self, Self::Usual | Self::Idle)
     }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use rand::SeedableRng;
 
 use super::args::HuntArgs;
-use super::runs::experiment::{Entry, Experiment, Random, Scenario};
+use super::runs::experiment::{Entry, Experiment, Faults, Random, Scenario};
 use super::runs::pace::Pace;
 use super::space::Space;
 pub(super) use lists::Choice;
@@ -136,8 +136,10 @@ impl<'a> Search<'a> {
         };
         let is_measuring = running.iter().any(|(it, _)| it.scenario == Scenario::first());
         let is_free = |run: &Experiment| {
-            let is_timed = !run.is_calm() && run.scenario.row().list != Some(List::Storms);
-            let needs_measurement = is_timed || !self.space.is_rate_typed;
+            let is_planned = matches!(run.faults, Faults::Planned(_)) && !run.is_calm();
+            let is_timed = is_planned && run.scenario.row().list != Some(List::Storms);
+            let needs_capacity = run.scenario.row().style.is_heavy() && !self.space.is_rate_typed;
+            let needs_measurement = is_timed || needs_capacity;
             // A candidate's seed is derived from the number of runs so far. If a run was started but never recorded,
             // that number can recur and give a seed that is already in use.
             all.iter().all(|it| it.experiment.seed != run.seed)

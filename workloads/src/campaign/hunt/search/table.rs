@@ -187,7 +187,7 @@ static TABLE: &[Row] = {
         // Keep the main workload instead of `write-once`: a message that arrives twice harms only a key that is
         // overwritten.
         Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, prefers: HOLD.prefers, ..SWEEP },
-        Row { name: "functions",     plan: Steps(holds::functions), style: Saves, turns: holds::function_turns, ..SWEEP },
+        Row { name: "functions",     plan: Steps(holds::functions), style: Saves, is_first: |_| true, turns: holds::function_turns, ..SWEEP },
         Row { name: "overtaking",    plan: Steps(holds::overtaking), style: Races, ..HOLD },
         Row { name: "rare-functions", plan: Steps(holds::rare_functions), ..SWEEP },
         Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },
