@@ -40,7 +40,7 @@ struct ThisMachine {
 
 impl Host for ThisMachine {
     fn shifts_clocks(&self) -> bool {
-        super::lab::can_shift_clocks()
+        super::linux::vdso::can_shift_clocks()
     }
 
     fn read(&self, path: &str) -> Option<String> {

@@ -63,6 +63,7 @@ use crate::backend::{BackendError, Unsupported, doctor};
 use crate::fault::node::{NodeId, NodeState};
 use crate::os::namespace::{Namespace, probe_socket};
 
+pub use crate::backend::linux::vdso::can_shift_clocks;
 pub use backend::LabBackend;
 pub use clock::can_change_clock_of;
 pub use disk::CallKind;
@@ -76,7 +77,6 @@ pub use replies::Replies;
 pub use spec::{Commands, DiskSpec, Forwarding, Launch, NodeSpec};
 pub use tap::{Fate, OnPacket, TappedPacket};
 pub use tcp::split_tcp;
-pub use tracer::can_shift_clocks;
 pub use tracer::delay::startup_clock;
 
 /// The maximum number of nodes in the lab's network.

@@ -4,3 +4,4 @@ pub(crate) mod damage;
 pub(crate) mod netfilter;
 pub(crate) mod prober;
 pub(crate) mod rules;
+pub(crate) mod vdso;

@@ -51,7 +51,7 @@ fn every_flag_survives_the_file_and_the_command() {
          --trace-writes --short-wait --bursts 4 --param a=1 --param b=c=d --simulate --timing-seed 3 --guest-latency 0s \
          --guest-memory 64 --guest-timeout 1s --branch 1,2,3",
         "--plan p.json --except kill,pause --phases 2s:50,1s:900:set --endpoints a:1,b:2",
-        "--scenario s --cluster compose --compose-file /c.yml --services a,b",
+        "--trickle --scenario s --cluster compose --compose-file /c.yml --services a,b",
         "--cluster kubernetes --namespace n --selector a=b --context c --container d --image e --yes",
     ];
     let folder = tempfile::tempdir().expect("a folder");
@@ -393,52 +393,14 @@ fn a_run_that_names_no_faults_has_the_usual_ones_and_those_of_the_systems_file()
 }
 
 #[test]
-fn what_the_nodes_program_or_their_number_rules_out_is_skipped() {
-    let folder = tempfile::tempdir().expect("a folder");
-    // An ELF file that asks for no dynamic linker.
-    let mut program = vec![0; 64];
-    program[..6].copy_from_slice(b"\x7fELF\x02\x01");
-    fs::write(folder.path().join("store"), program).expect("written");
-    let file = folder.path().join("static.toml");
-    let system = r#"
-        name = "static"
-        faults = ["clock-leader"]
-        [node]
-        command = ["{here}/store"]
-        port = 1
-        [ready]
-        path = "/"
-        [requests.leader]
-        url = "{url}/leader"
-        pointer = "/leader"
-        [operation.get]
-        path = "/{key}"
-        rules = [{ outcome = "ok", value = "" }]
-        [operation.set]
-        method = "PUT"
-        path = "/{key}"
-        body = "{value}"
-        rules = [{ outcome = "ok" }]
-    "#;
-    fs::write(&file, system).expect("written");
-    let skips = |words: &[&str], fault: &str| {
-        let config = config(&names(words));
-        assert!(
-            config.left_out.iter().any(|left| left.fault() == Some(fault)),
-            "{:?}",
-            config.left_out
-        );
-        assert!(!config.nemesis.iter().any(|name| name == fault));
-    };
-    let file = file.to_str().expect("text");
-    skips(
-        &["run", "--workload", "register", "--system", file],
-        "clock-leader",
-    );
-    skips(
-        &["run", "--workload", "register", "--nodes", "2"],
-        "partition-one",
-    );
+fn fault_that_needs_more_nodes_is_skipped() {
+    let config = config(&names(&["run", "--workload", "register", "--nodes", "2"]));
+    let is_skipped = config
+        .left_out
+        .iter()
+        .any(|it| it.fault() == Some("partition-one"));
+    assert!(is_skipped, "{:?}", config.left_out);
+    assert!(!config.nemesis.iter().any(|name| name == "partition-one"));
 }
 
 #[test]

@@ -287,6 +287,7 @@ impl<'a> Pool<'a> {
         let processes = Process::all();
         let inherited = Vec::from_iter(open_for_writing(std::process::id().into()));
         let (mut processor_s, mut is_starved) = (0.0, false);
+        let half_s = self.machine.processors as f64 / 2.0 * self.sampled.elapsed().as_secs_f64();
         for run in self.running.values_mut() {
             let before = run.meter.usage;
             let files = run
@@ -295,8 +296,14 @@ impl<'a> Pool<'a> {
                 .into_iter()
                 .flat_map(open_for_writing);
             run.written.extend(files.filter(|it| !inherited.contains(it)));
-            processor_s += run.meter.usage.processor_s - before.processor_s;
-            is_starved |= run.meter.usage.starved_s > before.starved_s;
+            let used_s = run.meter.usage.processor_s - before.processor_s;
+            if run.is_typical {
+                processor_s += used_s;
+                is_starved |= run.meter.usage.starved_s > before.starved_s;
+            } else {
+                // A turn of crash states would fill any machine, but is entitled to only half of it.
+                processor_s += used_s.min(half_s);
+            }
             let wall_s = run.meter.usage.wall_s;
             if run.load_began_s.is_none() && run.links.path("current").join("history.jsonl").exists() {
                 run.load_began_s = Some(wall_s);

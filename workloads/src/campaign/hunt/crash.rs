@@ -253,11 +253,15 @@ impl Planned {
         (budget >= load.shortest() && starts >= STARTS).then_some(job)
     }
 
-    /// Whether a closing turn may start beside the runs. The first half of the budget is left to the usual turns, and so
-    /// is a `--budget` that could hardly finish one.
+    /// Whether a closing turn may start beside the runs. That of a cluster is costly: it leaves the first half of the
+    /// budget to the usual turns, and needs a `--budget` in which it could finish.
     pub(super) fn may_close(&self, turns: &Turns, elapsed: Duration) -> bool {
-        let has_time = !self.is_limited || self.budget.saturating_sub(elapsed) >= ordeal_crash::LONGEST / 3;
-        !turns.judged.is_empty() && elapsed >= self.budget / 2 && has_time
+        let (earliest, needed) = match self.is_cluster {
+            true => (self.budget / 2, ordeal_crash::LONGEST / 3),
+            false => (Duration::ZERO, SHORTEST[1]),
+        };
+        let has_time = !self.is_limited || self.budget.saturating_sub(elapsed) >= needed;
+        !turns.judged.is_empty() && elapsed >= earliest && has_time
     }
 
     /// The turn that checks only the states that the checklist still needs, if it needs any.

@@ -6,7 +6,7 @@ mod preload;
 
 use std::path::Path;
 
-use super::tracer::can_shift_clocks;
+use crate::backend::linux::vdso::can_shift_clocks;
 use crate::backend::{Unsupported, doctor};
 
 /// How a node's clock is changed.

@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::libc;
 
 use super::process::Process;
-use super::vdso::{Shift, true_time};
+use crate::backend::linux::vdso::{Shift, true_time};
 use crate::os::ptrace::Registers;
 
 /// The indices of registers in x86-64's `user_regs_struct`.

@@ -13,7 +13,6 @@ mod session;
 mod stack_check;
 #[cfg(test)]
 mod tests;
-mod vdso;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
@@ -33,14 +32,13 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::backend::DiskTrap;
 use crate::backend::latch::Latch;
+use crate::backend::linux::vdso::{Shift, true_time};
 use crate::fault::function::Function;
 use crate::fault::node::NodeId;
 use crate::fault::{ClockFault, HoldPoint};
 use crate::os::ptrace::Tracee;
 use process::Process;
 use session::Session;
-pub use vdso::can_shift_clocks;
-use vdso::{Shift, true_time};
 
 const OPTIONS: libc::c_int = libc::PTRACE_O_EXITKILL
     | libc::PTRACE_O_TRACECLONE

@@ -10,7 +10,7 @@ use std::thread::{self, ThreadId};
 use nix::unistd::Pid;
 
 use super::points::{BREAKPOINT, Module, Point};
-use super::vdso::{Shift, Stub};
+use crate::backend::linux::vdso::{Shift, Stub};
 use crate::fault::function::Function;
 use crate::os::process_tree::ThreadIds;
 use crate::os::ptrace::{Mapping, mapped_code};

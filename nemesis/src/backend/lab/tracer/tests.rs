@@ -510,5 +510,5 @@ fn clock_jumps_in_every_function_and_child_and_deadlines_follow() {
         assert_eq!(traced.line(), "waited");
     }
     assert_eq!(traced.finish().code(), Some(0));
-    assert!(can_shift_clocks());
+    assert!(crate::backend::linux::vdso::can_shift_clocks());
 }

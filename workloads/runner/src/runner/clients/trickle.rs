@@ -9,8 +9,8 @@ use ordeal_model::{Context, Generator, Invocation, Load, Next, Outcome};
 
 use crate::runner::policy::observer::Observer;
 
-/// The time between two requests of a trickle. It bounds how late the end of an outage is noticed.
-const GAP: Duration = Duration::from_millis(60);
+/// The requests that a trickle sends in a second. It bounds how late the end of an outage is noticed.
+pub(crate) const RATE: f64 = 16.0;
 /// How long a worker sleeps if it is not its turn.
 const REST: Duration = Duration::from_millis(150);
 
@@ -44,7 +44,7 @@ impl Generator for Trickle {
                 let until = Nanos(context.now.0 + REST.as_nanos() as u64);
                 return Next::Wait { until };
             }
-            self.next_turn = now + GAP;
+            self.next_turn = now + Duration::from_secs_f64(1.0 / RATE);
         }
         let next = self.load.next(context);
         self.observer.take_if(|_| matches!(next, Next::Done));

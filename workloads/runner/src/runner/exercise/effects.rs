@@ -21,7 +21,7 @@ const MOST_REFUSED: usize = 2;
 /// The copies of each sample. They show a bug that hits one request in twenty, 99 times in 100.
 const COPIES: usize = 100;
 /// A slow store gets only the copies that it takes in this time.
-const LONGEST_COPYING: Duration = Duration::from_secs(2);
+const LONGEST_COPYING: Duration = Duration::from_secs(3);
 
 type Sample = Vec<Request>;
 

@@ -12,6 +12,7 @@ use ordeal_judge::{
 use ordeal_model::{AnyWorkload, Clients, Revisions, notation};
 
 use crate::config::storm;
+use crate::runner::clients::trickle;
 use crate::runner::{GREATEST_RATE, Run};
 
 /// The fraction of the planned operations that must succeed for the run to be conclusive.
@@ -157,7 +158,11 @@ impl Run<'_> {
             };
         }
         let (load, timing) = (config.load().expect("checked with the settings"), config.timing());
-        let planned = timing.due(GREATEST_RATE);
+        let planned = timing.due(if config.trickle {
+            trickle::RATE
+        } else {
+            GREATEST_RATE
+        });
         let of = |share: f64| ((planned * share * LEAST_SHARE) as u64).max(FEWEST_OPERATIONS);
         let shares = load.shares();
         let part = |(f, part, share): (&str, &'static str, f64)| {

@@ -136,9 +136,10 @@ impl<'a> Search<'a> {
         };
         let is_measuring = running.iter().any(|(it, _)| it.scenario == Scenario::first());
         let is_free = |run: &Experiment| {
-            let is_planned = matches!(run.faults, Faults::Planned(_)) && !run.is_calm();
-            let is_timed = is_planned && run.scenario.row().list != Some(List::Storms);
-            let needs_capacity = run.scenario.row().style.is_heavy() && !self.space.is_rate_typed;
+            let row = run.scenario.row();
+            let paces_itself = matches!(run.faults, Faults::Paced(_)) && !row.is_chained;
+            let is_timed = !paces_itself && !run.is_calm() && row.list != Some(List::Storms);
+            let needs_capacity = row.style.is_heavy() && !self.space.is_rate_typed;
             let needs_measurement = is_timed || needs_capacity;
             // A candidate's seed is derived from the number of runs so far. If a run was started but never recorded,
             // that number can recur and give a seed that is already in use.

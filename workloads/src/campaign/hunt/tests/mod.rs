@@ -374,19 +374,15 @@ fn runs_in_progress_are_not_chosen_again_and_plans_wait_for_the_first_result() {
         }
         running
     };
-    assert_eq!(
-        beside(&hunt, &[]).len(),
-        1,
-        "the load depends on the first result"
-    );
-    let first = beside(&typed, &[]);
-    assert!(
-        first.len() > 3
-            && first[1..]
-                .iter()
-                .all(|it| it.scenario.row().list == Some(List::Storms) || it.is_calm()),
-        "{first:?}"
-    );
+    let is_untimed = |it: &Experiment| {
+        it.scenario.row().list == Some(List::Storms) || it.is_calm() || matches!(it.faults, Faults::Paced(_))
+    };
+    for (hunt, may_be_heavy) in [(&hunt, false), (&typed, true)] {
+        let first = beside(hunt, &[]);
+        assert!(first.len() > 3 && first[1..].iter().all(is_untimed), "{first:?}");
+        let has_heavy = first.iter().any(|it| it.scenario.row().style.is_heavy());
+        assert_eq!(has_heavy, may_be_heavy, "{first:?}");
+    }
     let later = beside(&hunt, &simulate(&hunt, 3, |_| {}));
     let others = Vec::from_iter(
         later

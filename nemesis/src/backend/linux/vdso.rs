@@ -52,7 +52,7 @@ fn stub() -> Option<[u8; STUB_SIZE]> {
 
 /// A wall clock as a function of the true time. All times are in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Shift {
+pub(crate) struct Shift {
     /// The true time at which it began. It is recent even without a fault, because the stub may read half of an update.
     since: i64,
     offset: i64,
@@ -62,13 +62,13 @@ pub(super) struct Shift {
     period: i64,
 }
 
-pub(super) fn true_time() -> i64 {
+pub(crate) fn true_time() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
     since_epoch.unwrap_or_default().as_nanos() as i64
 }
 
 impl Shift {
-    pub(super) fn new(fault: Option<ClockFault>, since: i64) -> Self {
+    pub(crate) fn new(fault: Option<ClockFault>, since: i64) -> Self {
         let mut shift = Self {
             since,
             ..Self::default()
@@ -87,12 +87,12 @@ impl Shift {
         shift
     }
 
-    pub(super) fn is_none(self) -> bool {
+    pub(crate) fn is_none(self) -> bool {
         self.offset == 0 && self.drift == 0
     }
 
     /// The true time at which the clock will show `deadline`, if it keeps the offset that it has `now`.
-    pub(super) fn true_deadline(self, deadline: i128, now: i64) -> i128 {
+    pub(crate) fn true_deadline(self, deadline: i128, now: i64) -> i128 {
         let elapsed = now - self.since;
         if elapsed.checked_div(self.period).is_some_and(|it| it % 2 != 0) {
             return deadline;
@@ -156,11 +156,11 @@ fn own_vdso() -> Option<Vec<u8>> {
 
 /// The stub in one process.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stub(u64);
+pub(crate) struct Stub(u64);
 
 impl Stub {
     /// Patches a process that has just called `exec`. `thread` is its id in `/proc`.
-    pub(super) fn install(thread: Pid, memory: &File) -> io::Result<Self> {
+    pub(crate) fn install(thread: Pid, memory: &File) -> io::Result<Self> {
         let unknown = || io::Error::other("the process has no vDSO for x86-64");
         let patch = PATCH.as_ref().ok_or_else(unknown)?;
         let start = vdso_of(thread).ok_or_else(unknown)?.start;
@@ -176,7 +176,7 @@ impl Stub {
     }
 
     /// The address and the bytes that give the process this clock.
-    pub(super) fn setting(self, shift: Shift) -> (u64, Vec<u8>) {
+    pub(crate) fn setting(self, shift: Shift) -> (u64, Vec<u8>) {
         let words = [shift.since, shift.offset, shift.drift, shift.period];
         (self.0, words.map(i64::to_le_bytes).concat())
     }
