@@ -91,14 +91,24 @@ impl Shift {
         self.offset == 0 && self.drift == 0
     }
 
-    /// The true time at which the clock will show `deadline`, if it keeps the offset that it has `now`.
-    pub(crate) fn true_deadline(self, deadline: i128, now: i64) -> i128 {
-        let elapsed = now - self.since;
-        if elapsed.checked_div(self.period).is_some_and(|it| it % 2 != 0) {
-            return deadline;
+    fn is_right_at(self, now: i64) -> bool {
+        (now - self.since)
+            .checked_div(self.period)
+            .is_some_and(|it| it % 2 != 0)
+    }
+
+    /// What the clock shows at the true time `now`. The stub computes the same.
+    pub(crate) fn shown_at(self, now: i64) -> i128 {
+        if self.is_right_at(now) {
+            return now.into();
         }
-        let drifted = (i128::from(elapsed) * i128::from(self.drift)) >> DRIFT_BITS;
-        let left = deadline - (i128::from(now) + i128::from(self.offset) + drifted);
+        let drifted = (i128::from(now - self.since) * i128::from(self.drift)) >> DRIFT_BITS;
+        i128::from(now) + i128::from(self.offset) + drifted
+    }
+
+    /// The true time at which the clock will show `deadline`, if it does not jump after `now`.
+    pub(crate) fn true_deadline(self, deadline: i128, now: i64) -> i128 {
+        let left = deadline - self.shown_at(now);
         let rate = ((1 << DRIFT_BITS) + i128::from(self.drift)).max(1);
         i128::from(now) + (left << DRIFT_BITS) / rate
     }
@@ -156,7 +166,11 @@ fn own_vdso() -> Option<Vec<u8>> {
 
 /// The stub in one process.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stub(u64);
+pub(crate) struct Stub {
+    /// Where the vDSO begins, and where the stub does.
+    vdso: u64,
+    address: u64,
+}
 
 impl Stub {
     /// Patches a process that has just called `exec`. `thread` is its id in `/proc`.
@@ -172,13 +186,20 @@ impl Stub {
         for (offset, bytes) in &patch.writes {
             memory.write_all_at(bytes, start + offset)?;
         }
-        Ok(Self(start + patch.place))
+        Ok(Self {
+            vdso: start,
+            address: start + patch.place,
+        })
+    }
+
+    pub(crate) fn is_in_vdso(self, address: u64) -> bool {
+        (self.vdso..self.address).contains(&address)
     }
 
     /// The address and the bytes that give the process this clock.
     pub(crate) fn setting(self, shift: Shift) -> (u64, Vec<u8>) {
         let words = [shift.since, shift.offset, shift.drift, shift.period];
-        (self.0, words.map(i64::to_le_bytes).concat())
+        (self.address, words.map(i64::to_le_bytes).concat())
     }
 }
 

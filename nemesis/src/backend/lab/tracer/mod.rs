@@ -5,7 +5,7 @@
 //! breakpoints of its functions again. The tracer is a thread of this process. If that thread ends, the kernel kills
 //! the traced processes, so that no process keeps running with breakpoints that nothing handles.
 
-mod deadlines;
+mod clock_calls;
 pub(super) mod delay;
 mod points;
 mod process;
@@ -80,6 +80,8 @@ struct State {
     has_killed: bool,
     /// The node's wall clock. `None` if the tracer leaves that alone.
     shift: Option<Shift>,
+    /// Whether the node has asked the kernel to report a jump of the clock.
+    awaits_jump: bool,
 }
 
 impl State {
@@ -136,15 +138,15 @@ impl Tracer {
         // SAFETY: the handler does nothing.
         unsafe { sigaction(WAKE, &action) }?;
         let (mut ours, theirs) = UnixStream::pair()?;
-        let shifts_clock = self.state.lock().shift.is_some();
+        let filter = self.state.lock().shift.map(|_| clock_calls::Filter::new());
         let await_tracer = move || {
             (&theirs).write_all(&getpid().as_raw().to_ne_bytes())?;
             let mut is_traced = [0];
             (&theirs).read_exact(&mut is_traced)?;
-            if shifts_clock && is_traced == [1] {
-                deadlines::install_filter()?;
+            match &filter {
+                Some(filter) if is_traced == [1] => filter.install(),
+                _ => Ok(()),
             }
-            Ok(())
         };
         // LeakSanitizer traces its own process at the exit, and fails if it cannot.
         command.env("LSAN_OPTIONS", "detect_leaks=0");
@@ -198,6 +200,10 @@ impl Tracer {
     pub(super) fn set_clock(&self, fault: Option<ClockFault>) -> (bool, String) {
         let shift = Some(Shift::new(fault, true_time()));
         let mut state = self.state.lock();
+        if state.awaits_jump && fault.is_some() {
+            let why = "it relies on TFD_TIMER_CANCEL_ON_SET, which a simulated jump cannot trigger";
+            return (false, why.to_owned());
+        }
         state.shift = shift;
         refresh_all(&mut state);
         if let Some(refusal) = &state.refusal {

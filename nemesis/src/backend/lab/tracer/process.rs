@@ -85,9 +85,22 @@ impl Process {
         symbols::base_name(&self.program)
     }
 
-    pub(super) fn is_wall_clock_timer(&self, descriptor: i32) -> bool {
-        let info = fs::read_to_string(format!("/proc/{}/fdinfo/{descriptor}", self.shown));
-        info.is_ok_and(|it| it.lines().any(|line| line == "clockid: 0"))
+    pub(super) fn is_in_vdso(&self, address: u64) -> bool {
+        self.stub.is_some_and(|it| it.is_in_vdso(address))
+    }
+
+    pub(super) fn clock_of_timerfd(&self, descriptor: i32) -> Option<i32> {
+        let info = fs::read_to_string(format!("/proc/{}/fdinfo/{descriptor}", self.shown)).ok()?;
+        info.lines()
+            .find_map(|it| it.strip_prefix("clockid: "))?
+            .parse()
+            .ok()
+    }
+
+    pub(super) fn clock_of_timer(&self, id: i32) -> Option<i32> {
+        let timers = fs::read_to_string(format!("/proc/{}/timers", self.shown)).ok()?;
+        let mut lines = timers.lines().skip_while(|it| *it != format!("ID: {id}"));
+        lines.find_map(|it| it.strip_prefix("ClockID: "))?.parse().ok()
     }
 
     /// Keeps the stub and the points of `other`, if that is the same process earlier on, or is related to it by forks. Code may still

@@ -14,11 +14,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
-use super::deadlines::{self, Argument};
+use super::clock_calls::{Call, awaits_jump};
 use super::points::Point;
 use super::process::Process;
 use super::{State, Tracer, is_watched};
 use crate::backend::latch::Latch;
+use crate::backend::linux::vdso::Shift;
 use crate::os::process_tree::process_of;
 use crate::os::ptrace::{self, Registers, Tracee};
 
@@ -56,8 +57,10 @@ pub(super) struct Session<'a> {
     /// A cache of each thread's process, as the pid under which `/proc` lists it.
     processes: BTreeMap<Tracee, Pid>,
     held: Vec<Held>,
-    /// The threads that wait with a converted deadline.
-    converted: BTreeMap<Tracee, Argument>,
+    /// The threads that are in a call that involves the wall clock.
+    calls: BTreeMap<Tracee, Call>,
+    /// The clock by which their deadlines were converted.
+    shift: Option<Shift>,
 }
 
 impl<'a> Session<'a> {
@@ -66,7 +69,8 @@ impl<'a> Session<'a> {
             tracer,
             processes: BTreeMap::new(),
             held: Vec::new(),
-            converted: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            shift: None,
         }
     }
 
@@ -88,7 +92,7 @@ impl<'a> Session<'a> {
                 None => std::thread::sleep(POLL),
             }
             self.held.retain_mut(Held::goes_on);
-            self.tracer.state.lock().refresh();
+            self.refresh();
         }
     }
 
@@ -101,9 +105,9 @@ impl<'a> Session<'a> {
             0 if signal == libc::SIGTRAP && self.is_stuck(thread) == Some(true) => {
                 return self.kill_node(thread);
             }
-            0 if signal == CALL_RETURNED => self.restore_argument(thread),
+            0 if signal == CALL_RETURNED => drop(self.end_call(thread)),
             0 => return thread.resume(signal),
-            libc::PTRACE_EVENT_SECCOMP if self.convert_deadline(thread).is_some() => {
+            libc::PTRACE_EVENT_SECCOMP if self.begin_call(thread).is_some() => {
                 return thread.finish_call();
             }
             libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => {
@@ -121,25 +125,43 @@ impl<'a> Session<'a> {
         thread.resume(0);
     }
 
-    fn convert_deadline(&mut self, thread: Tracee) -> Option<()> {
-        let shift = self.tracer.state.lock().shift.filter(|it| !it.is_none())?;
+    /// Updates the processes, and makes the threads that wait for a deadline start again if the clock has changed.
+    fn refresh(&mut self) {
+        let mut state = self.tracer.state.lock();
+        state.refresh();
+        if std::mem::replace(&mut self.shift, state.shift) != state.shift {
+            for thread in self.calls.keys() {
+                // This fails only if the thread is gone.
+                let _ = thread.interrupt();
+            }
+        }
+    }
+
+    /// Returns `None` if the call need not be followed to its end.
+    fn begin_call(&mut self, thread: Tracee) -> Option<()> {
         let id = self.process_of(thread)?;
         let mut registers = thread.registers()?;
-        let state = self.tracer.state.lock();
-        let process = state.processes.get(&id).filter(|it| it.shift.is_some())?;
-        let argument = deadlines::convert(process, &mut registers, shift)?;
-        thread.set_registers(registers);
-        self.converted.insert(thread, argument);
+        let state = &mut *self.tracer.state.lock();
+        let process = state.processes.get(&id)?;
+        let shift = process.shift?;
+        let call = Call::of(process, &registers)?;
+        state.awaits_jump |= awaits_jump(&registers);
+        if call.begin(process, &mut registers, shift).is_some() {
+            thread.set_registers(registers);
+        }
+        self.calls.insert(thread, call);
         Some(())
     }
 
-    fn restore_argument(&mut self, thread: Tracee) {
-        if let Some((register, value)) = self.converted.remove(&thread)
-            && let Some(mut registers) = thread.registers()
-        {
-            registers[register] = value;
-            thread.set_registers(registers);
-        }
+    fn end_call(&mut self, thread: Tracee) -> Option<()> {
+        let call = self.calls.remove(&thread)?;
+        let id = self.process_of(thread)?;
+        let mut registers = thread.registers()?;
+        let state = self.tracer.state.lock();
+        let process = state.processes.get(&id)?;
+        call.end(process, &mut registers, process.shift.unwrap_or_default())?;
+        thread.set_registers(registers);
+        Some(())
     }
 
     /// Forgets a thread that has exited or called `exec`. For a main thread, also forgets its process, because the
@@ -148,7 +170,7 @@ impl<'a> Session<'a> {
         let mut state = self.tracer.state.lock();
         state.paused.remove(&thread);
         self.processes.remove(&thread);
-        self.converted.remove(&thread);
+        self.calls.remove(&thread);
         state.processes.retain(|_, process| process.id != thread.0);
         self.held
             .retain(|held| state.processes.contains_key(&held.process));

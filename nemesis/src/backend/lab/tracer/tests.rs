@@ -450,8 +450,10 @@ fn program_without_points_says_why() {
 /// For each line of input, prints what each clock function returns in itself and in a child, and then waits for 50 ms in
 /// each way that has an absolute deadline. It exits with 1 if a wait ends early.
 const CLOCKS: &str = r#"#include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/timerfd.h>
 #include <sys/wait.h>
@@ -468,6 +470,13 @@ static void wait_in(int way) {
     if (way == 0) while (!pthread_cond_timedwait(&never, &lock, &timer.it_value)) {}
     if (way == 1) while (clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &timer.it_value, 0)) {}
     if (way == 2 && (timerfd_settime(file, TFD_TIMER_ABSTIME, &timer, 0) || read(file, &count, 8) < 0)) exit(2);
+    if (way == 3) {
+        timer_t id;
+        sigset_t alarm;
+        sigemptyset(&alarm), sigaddset(&alarm, SIGALRM), sigprocmask(SIG_BLOCK, &alarm, 0);
+        if (timer_create(CLOCK_REALTIME, 0, &id) || timer_settime(id, TIMER_ABSTIME, &timer, 0)) exit(2);
+        while (sigwaitinfo(&alarm, 0) < 0) {}
+    }
     pthread_mutex_unlock(&lock);
     if (nanos(CLOCK_MONOTONIC) - began < 40000000) exit(1);
 }
@@ -478,8 +487,11 @@ int main(void) {
         struct timeval day;
         gettimeofday(&day, 0);
         dprintf(1, "%ld\n%ld\n", (long)day.tv_sec, (long)time(0));
+        struct timespec raw;
+        syscall(SYS_clock_gettime, CLOCK_REALTIME, &raw);
+        dprintf(1, "%ld\n", (long)raw.tv_sec);
         if (system("date +%s")) return 3;
-        for (int way = 0; way < 3; way++) wait_in(way);
+        for (int way = 0; way < 4; way++) wait_in(way);
         dprintf(1, "waited\n");
     }
 }
@@ -489,7 +501,7 @@ int main(void) {
 fn clock_jumps_in_every_function_and_child_and_deadlines_follow() {
     let mut traced = Traced::start(
         &[("main.c", CLOCKS)],
-        "cc -pthread main.c",
+        "cc -pthread main.c -lrt",
         "exec ./a.out",
         "nothing",
     );
@@ -498,9 +510,10 @@ fn clock_jumps_in_every_function_and_child_and_deadlines_follow() {
             offset_ms: offset * 1000,
         }));
         assert!(is_set, "{seen}");
-        let earliest = true_time() / 1_000_000_000;
+        // `time` may lag by a tick.
+        let earliest = true_time() / 1_000_000_000 - 1;
         traced.send();
-        for _ in 0..4 {
+        for _ in 0..5 {
             let shown = traced.line().parse::<i64>().unwrap() - offset;
             assert!(
                 (earliest..=true_time() / 1_000_000_000).contains(&shown),
@@ -511,4 +524,36 @@ fn clock_jumps_in_every_function_and_child_and_deadlines_follow() {
     }
     assert_eq!(traced.finish().code(), Some(0));
     assert!(crate::backend::linux::vdso::can_shift_clocks());
+}
+
+#[test]
+fn wait_in_progress_ends_when_the_clock_jumps_past_its_deadline() {
+    let source = r#"#include <semaphore.h>
+        #include <stdio.h>
+        #include <time.h>
+        int main(void) {
+            sem_t never;
+            struct timespec end = {time(0) + 3600, 0};
+            sem_init(&never, 0, 0);
+            dprintf(1, "waiting\n");
+            sem_timedwait(&never, &end);
+            dprintf(1, "%s\n", time(0) >= end.tv_sec ? "due" : "early");
+        }"#;
+    let mut traced = Traced::start(
+        &[("main.c", source)],
+        "cc -pthread main.c",
+        "exec ./a.out",
+        "nothing",
+    );
+    assert_eq!(traced.line(), "waiting");
+    let futex = format!("{} ", libc::SYS_futex);
+    let call = format!("/proc/{}/syscall", traced.child.id());
+    until("the wait", || {
+        std::fs::read_to_string(&call).is_ok_and(|it| it.starts_with(&futex))
+    });
+    for offset_ms in [60_000, 7_200_000] {
+        assert!(traced.tracer.set_clock(Some(ClockFault::Jump { offset_ms })).0);
+    }
+    assert_eq!(traced.line(), "due");
+    assert_eq!(traced.finish().code(), Some(0));
 }
