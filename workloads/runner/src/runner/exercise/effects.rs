@@ -4,15 +4,14 @@
 //! A few short sequences are the *samples*. Each is sent many times on new keys: before the first fault, and after the
 //! first fault of each kind. A request may have a random effect, so a copy that differs is only a doubt.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use checker::history::Outcome;
 use nemesis::FaultSpec;
-use ordeal_model::{Change, Dump, Effect, IDLE, Owner, Request, Response, abridged, rendered_size};
+use ordeal_model::{Change, Dump, Effect, IDLE, Owner, abridged};
 
 use super::round::Exerciser;
+use super::samples::{Sample, candidates, is_comparable};
 use super::testbed::Testbed;
 
 /// The most samples that end with an accepted request, and with a refused one.
@@ -23,59 +22,11 @@ const COPIES: usize = 100;
 /// A slow store gets only the copies that it takes in this time.
 const LONGEST_COPYING: Duration = Duration::from_secs(3);
 
-type Sample = Vec<Request>;
-
-#[derive(Default)]
-pub(super) struct Effects {
-    /// The samples, each with its effect before the first fault.
-    known: Vec<(Sample, Effect)>,
-    has_sampled: bool,
-    /// The labels of the faults after which they have been compared.
-    compared: BTreeSet<String>,
-}
-
-/// For each name of a request, the smallest start of a sequence that ends with an accepted one, and with a refused one.
-fn candidates(sequences: &[Vec<Request>]) -> Vec<Sample> {
-    let size = |sample: &Sample| {
-        (
-            sample.len(),
-            sample.iter().map(|it| rendered_size(&it.text)).sum::<usize>(),
-        )
-    };
-    let mut smallest = BTreeMap::<_, Sample>::new();
-    for sequence in sequences {
-        let mut accepted = Vec::new();
-        for request in sequence.iter().filter(|it| it.has_key()) {
-            let sample = [&accepted[..], std::slice::from_ref(request)].concat();
-            let best = smallest.entry((&request.name, request.is_accepted)).or_default();
-            if best.is_empty() || size(&sample) < size(best) {
-                *best = sample;
-            }
-            if request.is_accepted {
-                accepted.push(request.clone());
-            }
-        }
-    }
-    let mut all = Vec::from_iter(smallest.into_values());
-    all.sort_by_key(size);
-    all
-}
-
-/// Whether each request of a copy has a known outcome, and was accepted if that of its sample was.
-fn is_comparable(sample: &Sample, responses: &[&Response]) -> bool {
-    let is_usual = |(request, response): (&Request, &&Response)| match response.outcome {
-        Outcome::Ok => true,
-        Outcome::Fail => !request.is_accepted,
-        Outcome::Info => false,
-    };
-    responses.len() == sample.len() && sample.iter().zip(responses).all(is_usual)
-}
-
 impl<T: Testbed> Exerciser<T> {
-    /// Learns the effects of the samples, or compares them after a new kind of fault. The round must have sent requests.
+    /// Compares the effects of the samples, if a new kind of fault has been injected.
     pub(super) async fn compare_effects(&mut self) -> Result<()> {
         let Some(fault) = self.injected.last().map(FaultSpec::label) else {
-            return self.learn_effects().await;
+            return Ok(());
         };
         if self.effects.known.is_empty() || self.effects.compared.contains(&fault) {
             return Ok(());
@@ -99,14 +50,15 @@ impl<T: Testbed> Exerciser<T> {
             self.doubts.push(doubt);
             self.effects.known.clear();
         }
-        if copies.iter().any(|it| !it.is_empty()) {
+        if copies.iter().flatten().count() >= self.options.sequences.min(COPIES) / 2 {
             self.effects.compared.insert(fault);
         }
         Ok(())
     }
 
-    async fn learn_effects(&mut self) -> Result<()> {
-        if self.effects.has_sampled || self.options.faults.is_empty() {
+    /// Chooses the samples from the first round's sequences, and learns their effects.
+    pub(super) async fn learn_effects(&mut self) -> Result<()> {
+        if self.effects.has_sampled || self.options.faults.is_empty() || self.options.is_script {
             return Ok(());
         }
         self.effects.has_sampled = true;
@@ -178,11 +130,13 @@ impl<T: Testbed> Exerciser<T> {
 fn describe(sample: &Sample, change: &Change, fault: &str) -> String {
     let Change { path, from, to } = change;
     let texts = Vec::from_iter(sample.iter().map(|it| abridged(&it.text)));
+    // Ignoring whole keys would leave nothing to compare.
+    let is_key = path.rsplit('/').next().and_then(Owner::of).is_some();
+    let ignore = (!is_key).then(|| format!(", or \"{}\" in `ignore`", change.field()));
     format!(
         "after `{fault}`, the requests `{}` had another effect than before: {path} is {to}, not {from}. Confirm that \
-         with a built-in workload. If their effect may vary, list such a request in `except` of [exercise], or \"{}\" in \
-         `ignore`",
+         with a built-in workload. If their effect may vary, list such a request in `except` of [exercise]{}",
         texts.join("; "),
-        change.field()
+        ignore.unwrap_or_default()
     )
 }

@@ -10,6 +10,7 @@ pub(super) mod load;
 mod options;
 mod recovery;
 mod round;
+mod samples;
 mod scenario;
 mod search;
 #[cfg(test)]

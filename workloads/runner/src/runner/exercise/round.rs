@@ -11,8 +11,8 @@ use ordeal_model::{
     Witnesses, is_scenario,
 };
 
-use super::effects::Effects;
 use super::options::Options;
+use super::samples::Effects;
 use super::testbed::Testbed;
 use crate::runner::driver::rounds::Injection;
 
@@ -134,6 +134,8 @@ impl<T: Testbed> Exerciser<T> {
                     if after == 0 {
                         self.confirm_requests(Scope::Store).await?;
                     }
+                    // A store may mishandle only its first writes after a fault.
+                    self.compare_effects().await?;
                     // Hold back the last sequence until after the probes. If a probe came last, it could make the store
                     // sync the earlier writes to disk, and so hide a bug in which those writes are not synced.
                     let bulk = Vec::from_iter(due.drain(..due.len().saturating_sub(1)));
@@ -145,9 +147,9 @@ impl<T: Testbed> Exerciser<T> {
                         self.send(self.writer, bulk).await?;
                     }
                     self.repeat_suspects(after).await?;
-                    if !self.options.is_script {
-                        self.compare_effects().await?;
-                    }
+                    self.learn_effects().await?;
+                    // This compares them if the store was still recovering the first time.
+                    self.compare_effects().await?;
                 }
                 self.send(self.writer, due).await?;
                 self.send_marker(sequences + after).await?;
