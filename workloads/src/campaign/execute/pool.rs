@@ -100,6 +100,8 @@ pub(crate) struct Pool<'a> {
     exits: (Sender<Ending>, Receiver<Ending>),
     started: u64,
     sampled: Instant,
+    /// When a progress line was printed, or a run ended.
+    reported: Instant,
     shared_file: Option<PathBuf>,
     /// Whether a full results disk is an error at once. Nodes keep their data there, so it could cause any result.
     pub(super) needs_space: bool,
@@ -122,6 +124,7 @@ impl<'a> Pool<'a> {
             exits: channel(),
             started: 0,
             sampled: Instant::now(),
+            reported: Instant::now(),
             shared_file: None,
             needs_space: false,
             has_run_out_of_space: false,
@@ -245,12 +248,15 @@ impl<'a> Pool<'a> {
     pub(crate) fn wait(&mut self) {
         let has_heartbeat = self.executor.attempts.has_heartbeat;
         let overdue = self.overdue_runs();
-        let mut progress = Progress::new(
+        let progress = Progress::new(
             self.running.values().map(|it| (&*it.label, it.meter.started)),
             has_heartbeat,
         );
         while !self.running.is_empty() {
-            progress.show(self.running.values().map(|it| it.last_line.lock().clone()));
+            progress.show(
+                self.running.values().map(|it| it.last_line.lock().clone()),
+                &mut self.reported,
+            );
             if let Ok(first) = self.exits.1.recv_timeout(TICK) {
                 let others = Vec::from_iter(self.exits.1.try_iter());
                 return [first].into_iter().chain(others).for_each(|it| self.collect(it));
@@ -333,6 +339,7 @@ impl<'a> Pool<'a> {
 
     fn collect(&mut self, (ticket, exit): Ending) {
         let run = self.running.remove(&ticket).expect("a run ends once");
+        self.reported = Instant::now();
         self.update_time_alone();
         let usage = run.meter.usage;
         tracing::debug!(?usage, width = self.width(), "{} has ended", run.label);

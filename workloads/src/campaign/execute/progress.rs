@@ -10,7 +10,7 @@ use nemesis::os::out::one_line;
 /// How often the live lines are redrawn.
 pub(super) const TICK: Duration = Duration::from_millis(120);
 /// The interval between progress lines when the output is not a terminal.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT: Duration = Duration::from_secs(8);
 
 fn is_terminal() -> bool {
     stdout().is_terminal() && stderr().is_terminal()
@@ -39,7 +39,6 @@ pub(super) enum Progress {
     /// Periodically prints a line about the oldest run in progress.
     Heartbeat {
         started: Instant,
-        last: Instant,
     },
     Silent,
 }
@@ -49,10 +48,7 @@ impl Progress {
     pub(super) fn new<'a>(mut runs: impl Iterator<Item = (&'a str, Instant)>, has_heartbeat: bool) -> Self {
         if !is_terminal() {
             let oldest = runs.next().filter(|_| has_heartbeat);
-            return oldest.map_or(Self::Silent, |(_, started)| Self::Heartbeat {
-                started,
-                last: Instant::now(),
-            });
+            return oldest.map_or(Self::Silent, |(_, started)| Self::Heartbeat { started });
         }
         let lines = MultiProgress::new();
         let line = |(label, started): (&str, Instant)| {
@@ -64,8 +60,9 @@ impl Progress {
         Self::Live(runs.map(line).collect())
     }
 
-    /// Updates the display. `last_lines` yields the last line that each run has printed, oldest run first.
-    pub(super) fn show(&mut self, mut last_lines: impl Iterator<Item = String>) {
+    /// Updates the display. `last_lines` yields the last line that each run has printed, oldest run first. `last` is when
+    /// the command last printed a line.
+    pub(super) fn show(&self, mut last_lines: impl Iterator<Item = String>, last: &mut Instant) {
         match self {
             Self::Live(lines) => {
                 for (line, text) in lines.iter().zip(last_lines) {
@@ -73,7 +70,7 @@ impl Progress {
                     line.tick();
                 }
             }
-            Self::Heartbeat { started, last } if last.elapsed() >= HEARTBEAT => {
+            Self::Heartbeat { started } if last.elapsed() >= HEARTBEAT => {
                 let text = one_line(&last_lines.next().unwrap_or_default());
                 nemesis::say!("{:12}running for {:.0?}: {text:.110}", "", started.elapsed());
                 *last = Instant::now();
