@@ -46,13 +46,13 @@ pub use system::Member;
 pub use system::planted_bugs::{BUGS, Bug};
 pub use system::vary::{LARGEST_VALUE, PADDED_EVERY, PADDING, Params, VALUE_SIZE, assignments, can_pad};
 pub use system::{
-    ARGS, Answer, Bindings, Body, CONSISTENCY_MODEL, Call, CallTemplate, ClientProgram, Clients,
+    ARGS, Answer, Bindings, Body, CLIENT_ID, CONSISTENCY_MODEL, Call, CallTemplate, ClientProgram, Clients,
     CommandTemplate, CustomKind, Dependency, Deployment, DriverKind, DumpSource, Durability, DurationRange,
     Encoding, ErrorCode, ExerciseTable, ExternalFaults, FaultCommands, HELPER, LeaderProbe, Login,
     MemberCall, MemberRequest, Method, Operation, Outcome, ProgramCommand, RequestSource, Revisions, Role,
-    Rpc, Rule, Ruling, ScanPromise, Secret, StateProbe, Step, System, Template, Tls, VERBATIM, WEEK,
-    aimed_at_each, call_of, classify, client_files, is_elsewhere, is_lost, is_plain_name, is_read,
-    is_rejection, is_reply, is_unavailable, is_unconfirmed_ack, is_write, nearest, reply_status,
+    Rpc, Rule, Ruling, SEQUENCE_NUMBER, ScanPromise, Secret, StateProbe, Step, System, Template, Tls,
+    VERBATIM, WEEK, aimed_at_each, call_of, classify, client_files, is_elsewhere, is_lost, is_plain_name,
+    is_read, is_rejection, is_reply, is_unavailable, is_unconfirmed_ack, is_write, nearest, reply_status,
     shipped_text, unmatched,
 };
 pub use verdict::situation::{Situation, Situations, known_situations};

@@ -2,7 +2,8 @@
 
     kv.py --id 1 --addr 127.0.0.1:8001 --peers 127.0.0.1:8002,127.0.0.1:8003
 
-It keeps its log in the working directory, and serves GET /status, GET /kv/KEY, PUT /kv/KEY and POST /handover.
+It keeps its log in the working directory, and serves GET /status, GET /kv/KEY, PUT /kv/KEY, POST /append/KEY and
+POST /handover. An append has a client's id and a sequence number, and is applied only once.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ SETUP = """
     PRAGMA journal_mode = wal;
     PRAGMA synchronous = full;
     CREATE TABLE IF NOT EXISTS votes (term INTEGER PRIMARY KEY, vote);
-    CREATE TABLE IF NOT EXISTS log (position INTEGER PRIMARY KEY, term, key, value);
+    CREATE TABLE IF NOT EXISTS log (position INTEGER PRIMARY KEY, term, path, value);
     PRAGMA wal_checkpoint; -- A kill can leave a commit unsynced. Sync it before it counts.
 """
 Message = dict[str, Any]
-Entry = tuple[int, Any, Any]  # term, key and value; an entry without a value changes nothing
+Entry = tuple[int, Any, Any]  # term, path and value; an entry without a value changes nothing
 
 
 class Raft:
@@ -41,9 +42,10 @@ class Raft:
         self.term: int = last_vote[0]
         self.vote: str | None = last_vote[1]
         self.log: list[Entry] = [(0, None, None)]
-        self.log += self.disk.execute("SELECT term, key, value FROM log ORDER BY position")
+        self.log += self.disk.execute("SELECT term, path, value FROM log ORDER BY position")
         self.role, self.committed, self.election_at = "follower", 0, 0.0
         self.data: dict[str, str] = {}
+        self.sessions: dict[int, int] = {}  # Each client's last sequence number.
         self.votes: set[str] = set()
         self.next: dict[str, int] = {}
         self.matched: dict[str, int] = {}
@@ -71,10 +73,21 @@ class Raft:
             self.disk.executemany("INSERT INTO log VALUES (?, ?, ?, ?)", rows)
         self.log[start:] = entries
 
+    def apply(self, path: str, body: str) -> None:
+        _, function, key = path.split("/", 2)
+        if function == "kv":
+            self.data[key] = body
+            return
+        append = json.loads(body)
+        if append["sequence"] > self.sessions.get(append["client"], 0):
+            self.sessions[append["client"]] = append["sequence"]
+            self.data[key] = self.data.get(key, "") + append["text"]
+
     def commit(self, position: int) -> None:
         if position > self.committed:
-            entries = self.log[self.committed + 1 : position + 1]
-            self.data.update((key, value) for _, key, value in entries if value is not None)
+            for _, path, body in self.log[self.committed + 1 : position + 1]:
+                if body is not None:
+                    self.apply(path, body)
             self.committed = position
             self.changed.notify_all()
 
@@ -91,10 +104,10 @@ class Raft:
             self.next, self.matched = dict.fromkeys(self.peers, len(self.log)), dict.fromkeys(self.peers, 0)
             self.changed.notify_all()
 
-    def propose(self, key: str, value: str | None) -> bool:
+    def propose(self, path: str, value: str | None) -> bool:
         """Appends an entry, and returns whether it was committed in time."""
         position, term = len(self.log), self.term
-        self.store(position, [(term, key, value)])
+        self.store(position, [(term, path, value)])
         self.count_copies()
         self.changed.notify_all()
         self.changed.wait_for(lambda: self.committed >= position or self.term != term, timeout=1)
@@ -117,7 +130,7 @@ class Raft:
         self.postpone_election()
         if last >= len(self.log) or self.log[last][0] != last_term:
             return False
-        entries = [(term, key, value) for term, key, value in request["entries"]]
+        entries = [(term, path, value) for term, path, value in request["entries"]]
         if self.log[last + 1 : last + 1 + len(entries)] != entries:
             self.store(last + 1, entries)
         self.commit(min(request["committed"], last + len(entries)))
@@ -197,8 +210,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.path == "/handover":
             raft.successor, raft.handover_until = body.removeprefix("n"), time.monotonic() + 5 * raft.heartbeat
             return 200, {}
-        key = self.path.removeprefix("/kv/")
-        if not raft.propose(key, body if self.command == "PUT" else None):
+        if not self.path.startswith(("/kv/", "/append/")):
+            return 404, {"error": "no such route"}
+        key = self.path.split("/", 2)[2]
+        if not raft.propose(self.path, body if self.command != "GET" else None):
             return 503, {"error": "not committed yet"}
         return (200, {"value": raft.data[key]}) if key in raft.data else (404, {"error": "no such key"})
 

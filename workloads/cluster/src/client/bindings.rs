@@ -25,7 +25,7 @@ pub(super) fn bind<'a>(
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let name = match &invocation.repeat {
         Some(repeat) => repeat.name.clone(),
-        None if operation.can_repeat() || !operation.names("request") => String::new(),
+        None if operation.has_id_header() || !operation.names("request") => String::new(),
         None => format!("{}-{}", invocation.key, NEXT_ID.fetch_add(1, Ordering::Relaxed)),
     };
     let bindings = bind_params(system)

@@ -17,6 +17,7 @@ mod key_space;
 pub(crate) mod maelstrom;
 mod moves;
 mod nats;
+mod numbering;
 mod open_streams;
 mod operation;
 mod padding;
@@ -83,6 +84,7 @@ pub struct Client {
     moves: Option<Moves>,
     router: Option<Arc<Router>>,
     sending: Sending,
+    numbering: Arc<parking_lot::Mutex<numbering::Numbering>>,
 }
 
 /// How a client treats the operations of a workload.
@@ -269,6 +271,7 @@ impl Client {
     /// The client of one worker, which has its own processes of a client program.
     pub fn of_worker(&self, worker: usize) -> Self {
         let mut client = self.clone();
+        client.numbering = Arc::default();
         if let Some(session) = &mut client.program {
             session.owner = Owner::Client(worker);
         }
@@ -308,6 +311,7 @@ impl Client {
             moves: None,
             router: None,
             sending: Sending::default(),
+            numbering: Arc::default(),
         })
     }
 

@@ -156,10 +156,21 @@ impl Client {
             reads_only: is_read(invocation.f),
             named: invocation.repeat.is_some(),
         };
-        let bindings = bind(system, operation, invocation);
+        let mut bindings = bind(system, operation, invocation);
+        let is_numbered =
+            operation.names(ordeal_model::SEQUENCE_NUMBER) || operation.names(ordeal_model::CLIENT_ID);
+        let number = is_numbered.then(|| self.numbering.lock().begin(invocation));
+        if let Some(number) = number {
+            bindings = bindings
+                .json(ordeal_model::CLIENT_ID, number.client.into())
+                .json(ordeal_model::SEQUENCE_NUMBER, number.sequence.into());
+        }
         let outcome = self
             .perform(system, address, operation, semantics, bindings)
             .await;
+        if let Some(number) = number {
+            self.numbering.lock().end(number, &outcome);
+        }
         match (outcome, &operation.parts) {
             (
                 Outcome::Ok {

@@ -9,14 +9,23 @@ use nemesis::plan::{FAULT_NAMES, specs_named};
 
 use super::names::{NATIVE_OPERATIONS, OPERATIONS, is_built_in};
 use super::node::startup::ARGS;
-use super::operation::{CallTemplate, Operation, REQUEST};
+use super::operation::{CLIENT_ID, CallTemplate, Operation, REQUEST, SEQUENCE_NUMBER};
 use super::problem::{Problem, nearest};
 use super::rules::{self, Place, Rule};
 use super::template::Template;
 use super::{Deployment, DriverKind, Login, System};
 
 /// Names of the placeholders that operations may use.
-const OPERATION_PLACEHOLDERS: &[&str] = &["key", "value", "old", "new", "run", REQUEST];
+const OPERATION_PLACEHOLDERS: &[&str] = &[
+    "key",
+    "value",
+    "old",
+    "new",
+    "run",
+    REQUEST,
+    CLIENT_ID,
+    SEQUENCE_NUMBER,
+];
 /// Additional placeholders of a watch: the revision after which it wants changes, the next revision, the key prefix,
 /// and the first string after all keys with that prefix.
 const WATCH_PLACEHOLDERS: &[&str] = &["from", "next", "prefix", "after"];

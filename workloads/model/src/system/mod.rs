@@ -65,7 +65,9 @@ pub use names::is_plain_name;
 pub use node::StateProbe;
 pub use node::startup::ARGS;
 pub(crate) use node::{Node, Ready};
-pub use operation::{Body, Call, CallTemplate, LeaderProbe, Method, Operation, Rpc, Step};
+pub use operation::{
+    Body, CLIENT_ID, Call, CallTemplate, LeaderProbe, Method, Operation, Rpc, SEQUENCE_NUMBER, Step,
+};
 pub(crate) use pointer::Pointer;
 pub(crate) use problem::SystemError;
 pub use problem::nearest;

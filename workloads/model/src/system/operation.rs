@@ -11,6 +11,9 @@ use super::template::{Bindings, JsonTemplate, Template};
 
 /// The placeholder for the request id that all attempts of one operation share.
 pub(super) const REQUEST: &str = "request";
+/// The placeholders for the id of a client, and for the number of its request.
+pub const CLIENT_ID: &str = "request.client";
+pub const SEQUENCE_NUMBER: &str = "request.sequence";
 
 /// HTTP methods that operations use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -124,9 +127,15 @@ pub enum Body {
 }
 
 impl Operation {
-    /// Whether it sends a request id, so that the system can deduplicate retries.
+    /// Whether it sends a request id or a sequence number, so that the system can deduplicate retries.
     #[must_use]
     pub fn can_repeat(&self) -> bool {
+        self.has_id_header() || self.names(SEQUENCE_NUMBER)
+    }
+
+    /// Whether a header has the request id.
+    #[must_use]
+    pub fn has_id_header(&self) -> bool {
         self.steps.iter().any(|step| match &step.call {
             CallTemplate::Http { headers, .. }
             | CallTemplate::Rpc {

@@ -102,7 +102,18 @@ impl System {
             } else {
                 &[]
             };
-            let known = [&["key", "value", "request"], cas, special_placeholders(name)].concat();
+            let known = [
+                &[
+                    "key",
+                    "value",
+                    "request",
+                    super::CLIENT_ID,
+                    super::SEQUENCE_NUMBER,
+                ],
+                cas,
+                special_placeholders(name),
+            ]
+            .concat();
             (format!("operation.{name}"), operation, known)
         });
         let setup = self

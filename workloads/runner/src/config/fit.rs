@@ -191,7 +191,7 @@ pub(super) fn missing_operation(workload: &Workload, system: &System) -> Option<
     (workload.name == "retries" && !system.operation["append"].can_repeat()).then(|| {
         let what = match is_program() {
             true => "`idempotent = true` in [client]",
-            false => "a header with {request} in [operation.append]",
+            false => "{request.sequence}, or a header with {request} in [operation.append]",
         };
         format!(
             "the retries workload needs {what} of the file of system {}",
