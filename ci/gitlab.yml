@@ -8,6 +8,8 @@
 #     variables:
 #       ORDEAL_ARGUMENTS: run --system systems/mine.toml --time-limit 60s
 #
+# To run all scenarios of the file for each merge request, use: matrix --system systems/mine.toml --scenarios
+#
 # Then set ORDEAL_REPOSITORY and ORDEAL_COMMIT to the repository and commit to build Ordeal from, or set
 # ORDEAL_ARCHIVE to the URL of a release archive, which needs no compiling. Set them in the job, at the top level, or
 # in the project's settings.

@@ -7,7 +7,9 @@ branding:
 
 inputs:
   arguments:
-    description: Arguments for workloads, split at spaces. Paths are relative to the root of the repository under test.
+    description: >-
+      Arguments for workloads, split at spaces, such as `matrix --system mine.toml --scenarios`. Paths are relative to the
+      root of the repository under test.
     default: run
   unknown:
     description: Effect of an unknown (inconclusive) verdict on the job - fail or warn

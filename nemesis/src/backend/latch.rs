@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use regex_lite::Regex;
 
 use crate::fault::function::Function;
 use crate::fault::node::NodeId;
@@ -36,7 +37,9 @@ pub struct Latch {
     /// Replaces `point`. The disk's other calls, except writes, wait together with a selected one.
     selection: Option<Selection>,
     /// Whether the release resets a connection, instead of delivering its bytes.
-    pub(crate) resets: bool,
+    pub(crate) resets: AtomicBool,
+    /// What a connection must carry to be caught.
+    pattern: Option<Regex>,
     pub(crate) caught: OnceLock<Caught>,
     is_released: AtomicBool,
     /// How often each call has completed on each file.
@@ -75,10 +78,15 @@ impl Caught {
 
 impl Latch {
     pub(crate) fn new(point: HoldPoint, resets: bool, functions: BTreeSet<String>) -> Arc<Self> {
+        let pattern = match &point {
+            HoldPoint::Connection { matching, .. } => matching.as_deref().and_then(|it| Regex::new(it).ok()),
+            _ => None,
+        };
         Arc::new(Self {
             point,
             selection: None,
-            resets,
+            resets: resets.into(),
+            pattern,
             caught: OnceLock::new(),
             is_released: AtomicBool::new(false),
             calls: Mutex::default(),
@@ -147,6 +155,10 @@ impl Latch {
         !self.is_released() && self.caught.set(caught).is_ok()
     }
 
+    pub(crate) fn resets(&self) -> bool {
+        self.resets.load(Ordering::Acquire)
+    }
+
     pub(crate) fn release(&self) {
         self.is_released.store(true, Ordering::Release);
     }
@@ -184,9 +196,10 @@ impl ConnectionLatches {
         self.is_active.load(Ordering::Relaxed)
     }
 
-    /// Lets the armed latches catch a connection on which `length` bytes are about to arrive over `link`. Returns the
+    /// Lets the armed latches catch a connection on which `data` is about to arrive over `link`. Returns the
     /// latch that caught it, if any.
-    pub(crate) fn catch(&self, link: (usize, usize), length: usize) -> Option<Arc<Latch>> {
+    pub(crate) fn catch(&self, link: (usize, usize), data: &[u8]) -> Option<Arc<Latch>> {
+        let length = data.len();
         if length == 0 || !self.is_active() {
             return None;
         }
@@ -195,7 +208,9 @@ impl ConnectionLatches {
         self.is_active.store(!armed.is_empty(), Ordering::Relaxed);
         let catches = |it: &&Armed| {
             let (from, to) = &it.names;
+            let matches = |pattern: &Regex| pattern.is_match(&String::from_utf8_lossy(data));
             it.link == link
+                && it.latch.pattern.as_ref().is_none_or(matches)
                 && (it.latch).catch(
                     from,
                     Some(to),

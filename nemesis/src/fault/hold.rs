@@ -91,10 +91,12 @@ pub enum HoldPoint {
         files: FilePattern,
     },
     /// The next TCP connection on which the node sends data to one of the nodes in `to`. Only that direction is held.
-    #[display("connection to {to}")]
+    #[display("{}", matching.as_ref().map_or(format!("connection to {to}"), |it| format!("message to {to} matching {it}")))]
     Connection {
         /// The receiving nodes. Connections to any other node are not held.
         to: Target,
+        /// A regular expression. The connection is held from the first piece of data that it matches.
+        matching: Option<String>,
     },
     /// The run holds a thread in each traced function that runs in the hold's situation ([`During`]), one at a time.
     #[display("each function")]
@@ -167,7 +169,8 @@ impl FromStr for HoldPoint {
         use FileCall::{Delete, Fsync, Rename, Truncate, Write};
         let refusal = || {
             format!(
-                "`{text}` is not a point of a hold; write `function NAME`, `connection to NODE`, or `before` or `after`, one of write, \
+                "`{text}` is not a point of a hold; write `function NAME`, `connection to NODE`, `message to NODE matching \
+                 PATTERN`, or `before` or `after`, one of write, \
                  fsync, rename, truncate and delete, and optionally a file pattern"
             )
         };
@@ -175,15 +178,23 @@ impl FromStr for HoldPoint {
             let name = name.trim().to_owned();
             return Ok(Self::Function { name });
         }
+        let connection = |to: &str, matching: Option<&str>| {
+            let to = to.parse().map_err(|error| format!("in `{text}`: {error}"))?;
+            let checked = matching.map(regex_lite::Regex::new).transpose();
+            checked.map_err(|error| format!("in `{text}`: this is not a regular expression: {error}"))?;
+            let matching = matching.map(str::to_owned);
+            Ok(Self::Connection { to, matching })
+        };
+        if let Some(rest) = text.trim().strip_prefix("message to ") {
+            let (to, pattern) = rest.split_once(" matching ").ok_or_else(refusal)?;
+            return connection(to, Some(pattern));
+        }
         let (side, call, files) = match Vec::from_iter(text.trim().splitn(3, ' '))[..] {
             ["none"] => return Ok(Self::Nothing),
             ["each", "call"] => return Ok(Self::EachCall),
             ["each", "function"] => return Ok(Self::EachFunction),
-            ["connection"] => return Ok(Self::Connection { to: Target::All }),
-            ["connection", "to", to] => {
-                let to = to.parse().map_err(|error| format!("in `{text}`: {error}"))?;
-                return Ok(Self::Connection { to });
-            }
+            ["connection"] => return connection("all", None),
+            ["connection", "to", to] => return connection(to, None),
             [side, call] => (side, call, "*"),
             [side, call, files] => (side, call, files),
             _ => return Err(refusal()),
@@ -217,6 +228,11 @@ mod tests {
             (
                 r#"{"fault":"hold","target":"one","point":"connection to leader","during":"compact","meanwhile":["defragment"]}"#,
                 "hold one connection to leader, during `compact`, while `defragment` runs",
+                "hold-connection",
+            ),
+            (
+                r#"{"fault":"hold","target":"n1","point":"message to n2 matching snap(shot)? [0-9]","during":"load"}"#,
+                "hold n1 message to n2 matching snap(shot)? [0-9]",
                 "hold-connection",
             ),
             (

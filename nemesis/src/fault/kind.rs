@@ -394,7 +394,8 @@ impl FaultKind {
             Self::Storm { .. } => false,
             Self::Script(script) => script.faults().iter().flatten().any(Self::needs_leader),
             Self::Hold { target, point, .. } => {
-                target.needs_leader() || matches!(point, HoldPoint::Connection { to } if to.needs_leader())
+                target.needs_leader()
+                    || matches!(point, HoldPoint::Connection { to, .. } if to.needs_leader())
             }
             Self::Kill { target }
             | Self::Pause { target }

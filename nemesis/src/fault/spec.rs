@@ -120,7 +120,7 @@ impl FaultKind {
             Self::Links { from, to, .. } => [from, to].into_iter().for_each(aim),
             Self::Hold {
                 target,
-                point: HoldPoint::Connection { to },
+                point: HoldPoint::Connection { to, .. },
                 ..
             } => [target, to].into_iter().for_each(aim),
             other => other.target_mut().into_iter().for_each(aim),

@@ -42,7 +42,7 @@ impl ArmedHold {
         nemesis.require_permitted(&FaultKind::hold(target.clone(), point.clone(), Vec::new()).into())?;
         let (nodes, mut point) = (nemesis.select(target)?, point.clone());
         nemesis.choices += 1;
-        if let HoldPoint::Connection { to } = &mut point {
+        if let HoldPoint::Connection { to, .. } = &mut point {
             *to = Target::Named(nemesis.select(to)?);
         }
         let functions = match &point {
@@ -111,6 +111,12 @@ impl ArmedHold {
     pub fn functions(&self) -> impl Fn() -> BTreeSet<String> + Send + use<> {
         let latch = Arc::clone(&self.latch);
         move || latch.entered.lock().clone()
+    }
+
+    /// Returns a closure that makes the release reset the held connection. It still works after [`Self::report`].
+    pub fn resetter(&self) -> impl Fn() + Send + Sync + use<> {
+        let latch = Arc::clone(&self.latch);
+        move || latch.resets.store(true, std::sync::atomic::Ordering::Release)
     }
 
     /// Records this hold as the active fault `fault`. The fault counts as having begun when the hold caught a node, or

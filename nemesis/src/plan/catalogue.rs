@@ -413,7 +413,10 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
             ],
         ),
         "hold-connection" => holds(
-            HoldPoint::Connection { to: Target::All },
+            HoldPoint::Connection {
+                to: Target::All,
+                matching: None,
+            },
             &[During::Load, During::Election, During::Snapshot],
             &[
                 Meanwhile::Again,

@@ -54,6 +54,7 @@ mod shipped;
 mod shutdowns;
 mod side_effects;
 mod simulation;
+mod steps;
 mod stores;
 mod storms;
 mod system_schema;

@@ -300,6 +300,7 @@ impl Backend for LabBackend {
         }
         let HoldPoint::Connection {
             to: Target::Named(receivers),
+            ..
         } = &latch.point
         else {
             let trap = self

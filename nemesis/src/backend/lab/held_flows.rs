@@ -110,7 +110,7 @@ impl HeldFlows {
         let is_own = |flow: &Flow| (flow.link, flow.head.ends) == (link, segment.ends);
         if !self.flows.iter().any(is_own) {
             self.flows
-                .extend(self.latches.catch(link, segment.data.len()).map(|latch| Flow {
+                .extend(self.latches.catch(link, segment.data).map(|latch| Flow {
                     latch,
                     link,
                     head: Segment {
@@ -195,7 +195,7 @@ impl HeldFlows {
                 // Probe which bytes the receiver has. It responds to an old sequence number with an acknowledgement, as
                 // it does to a keep-alive.
                 segment.sequence = segment.sequence.wrapping_sub(1);
-            } else if flow.latch.resets {
+            } else if flow.latch.resets() {
                 self.forged.push(flow.to_receiver(segment.reset()));
                 self.forged.push(flow.to_sender(flow.acknowledgement().reset()));
                 return false;

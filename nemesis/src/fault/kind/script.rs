@@ -68,12 +68,20 @@ pub enum Verb {
     Pick(Target),
     /// Waits for a condition.
     Await(Condition),
+    /// Waits for the time `within`, and makes the run invalid if the condition is met meanwhile.
+    Forbid(Condition),
+    /// Makes one node the leader.
+    Lead(Target),
     /// Makes the next node that reaches a point wait there.
     Arm(Point),
     /// Lets go of the points of this name, or `all`.
     Release(String),
+    /// Like `Release`, but a held connection is reset, and loses its data.
+    Reset(String),
     /// Changes what the clients send.
     Load(Load),
+    /// Sends the clients' requests only to these nodes.
+    Clients(Target),
     /// Whether partitions deliver the packets that they have stopped, once they end.
     HoldPackets(bool),
     /// Checks that the nodes have recovered.
@@ -202,16 +210,28 @@ impl Verb {
             Self::Await(Condition::Ready) => &["within"],
             Self::Await(Condition::Time(_) | Condition::Action) => &[],
             Self::Await(_) => &["as", "at", "not_at", "within"],
+            Self::Forbid(Condition::Log) => &["at", "not_at", "pattern", "within"],
+            Self::Forbid(_) => &["at", "not_at", "within"],
+            Self::Lead(_) => &["as", "at", "not_at", "within"],
             Self::Arm(Point::Event(_)) => &["as"],
             Self::Fault(Fault::Named(_)) | Self::Arm(_) => &["as", "at"],
             Self::Heal(_)
             | Self::Release(_)
+            | Self::Reset(_)
             | Self::Load(_)
             | Self::HoldPackets(_)
             | Self::Audit(_)
             | Self::Read(_) => &[],
             Self::Fault(_) => &["as"],
             _ => &["as", "at", "not_at"],
+        }
+    }
+
+    /// The condition that it waits for, or watches for.
+    pub fn condition(&self) -> Option<Condition> {
+        match self {
+            Self::Await(condition) | Self::Forbid(condition) => Some(*condition),
+            _ => None,
         }
     }
 
@@ -225,6 +245,8 @@ impl Verb {
             | Self::PowerFailure(target)
             | Self::Restart(target)
             | Self::Pick(target)
+            | Self::Lead(target)
+            | Self::Clients(target)
             | Self::Read(target) => Some(target),
             _ => None,
         }
@@ -280,7 +302,7 @@ impl Script {
         let mut faults = Vec::new();
         for Step { verb, options } in &self.steps {
             let own = match verb {
-                Verb::Await(Condition::Leader) => Some(&Target::Leader),
+                Verb::Await(Condition::Leader) | Verb::Lead(_) => Some(&Target::Leader),
                 Verb::Fault(Fault::Exact(fault)) => fault.target(),
                 verb => verb.target(),
             };
@@ -377,6 +399,8 @@ impl<'de> Deserialize<'de> for Step {
     }
 }
 
+const FORBIDDABLE: &str = "`forbid` takes write, progress, snapshot or log";
+
 /// An error that a visitor returns gets the position of its step.
 struct StepVisitor;
 
@@ -399,8 +423,10 @@ impl<'de> Visitor<'de> for StepVisitor {
                 "await" => format!(
                     "cannot await {value}: use write, read, leader, progress, ready, snapshot, log, point, action, or a time such as \"2s\""
                 ),
-                "arm" => match Trigger::deserialize(value) {
-                    Err(error) if value.is_object() => format!("`arm`: {error}"),
+                "forbid" => FORBIDDABLE.to_owned(),
+                "arm" => match (Trigger::deserialize(value), value.as_str().map(str::parse::<HoldPoint>)) {
+                    (Err(error), _) if value.is_object() => format!("`arm`: {error}"),
+                    (_, Some(Err(why))) if why.starts_with("in ") => why,
                     _ => "`arm` takes \"save\", the `point` of a hold, or the table of a trigger".to_owned(),
                 },
                 _ => error.to_string(),
@@ -432,10 +458,18 @@ impl<'de> Visitor<'de> for StepVisitor {
                 .map_err(|error| D::Error::custom(format!("`{name}`: {error}{hint}")))?;
         }
         let options = Options::deserialize(Value::Object(options)).map_err(D::Error::custom)?;
-        if verb == Verb::Await(Condition::Log) && options.pattern.is_none() {
-            return Err(D::Error::custom(
-                "awaiting `log` requires `pattern`, a regular expression",
-            ));
+        if verb.condition() == Some(Condition::Log) && options.pattern.is_none() {
+            return Err(D::Error::custom("`log` requires `pattern`, a regular expression"));
+        }
+        if let Verb::Forbid(condition) = verb {
+            use Condition::{Log, Progress, Snapshot, Write};
+            if !matches!(condition, Write | Progress | Snapshot | Log) {
+                return Err(D::Error::custom(FORBIDDABLE));
+            } else if options.within.is_none() {
+                return Err(D::Error::custom(
+                    "`forbid` requires `within`, a time such as \"2s\"",
+                ));
+            }
         }
         Ok(Step { verb, options })
     }

@@ -169,6 +169,8 @@ pub enum Note {
     Bypassed { why: String },
     /// A node failed an audit while it was suspended, although no fault had paused it.
     Suspended { node: String },
+    /// What a scenario's `step` forbids has happened at `node`.
+    Forbidden { step: String, node: String },
     /// A step of a scenario has ended. It chose `nodes`, unless it has a `failure`.
     Step {
         scenario: String,

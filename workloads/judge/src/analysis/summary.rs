@@ -297,6 +297,7 @@ impl Reader {
             | Note::Starved { .. } => {}
             Note::Exercise(_)
             | Note::TwoLeaders(_)
+            | Note::Forbidden { .. }
             | Note::Incomplete { .. }
             | Note::Delayed { .. }
             | Note::Audit(_)

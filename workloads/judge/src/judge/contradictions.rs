@@ -1,5 +1,5 @@
-//! Recorded facts that cannot both hold: two leaders of one term, two states at one index, and acknowledged data that
-//! the store reports as lost.
+//! Recorded facts that cannot both hold: two leaders of one term, two states at one index, acknowledged data that the
+//! store reports as lost, and an event that a scenario forbids.
 
 use checker::history::{History, Nanos, Operation, Outcome};
 use ordeal_model::{IncidentKind, divergences, is_lost};
@@ -20,6 +20,23 @@ pub(super) fn two_leaders(history: &History) -> Option<Incident> {
             )),
             _ => None,
         })
+}
+
+pub(super) fn forbidden_event(history: &History) -> Option<Incident> {
+    history.nemesis_events().iter().find_map(|event| {
+        let Entry::Note(Note::Forbidden { step, node }) = Entry::of(event) else {
+            return None;
+        };
+        let sentence = format!("{node} did what the step {step} forbids");
+        let facts = vec![(event.time, sentence.clone())];
+        let headline = format!("A forbidden event at {node}");
+        Some(Incident::new(
+            IncidentKind::ForbiddenEvent,
+            headline,
+            sentence,
+            facts,
+        ))
+    })
 }
 
 pub(super) fn diverged_replicas(conduct: &Conduct) -> impl Iterator<Item = Incident> {

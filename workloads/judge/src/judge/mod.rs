@@ -329,6 +329,7 @@ pub fn incidents(
     let crashes = conduct.died_by_themselves();
     let all = self_checks::failed_assertions(history, conduct)
         .chain(contradictions::two_leaders(history))
+        .chain(contradictions::forbidden_event(history))
         .chain(crashes.map(|(node, how)| crashes::crash(history, node, how, || quote(node))))
         .chain(contradictions::diverged_replicas(conduct))
         .chain(of_exercise)

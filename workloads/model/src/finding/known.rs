@@ -12,7 +12,7 @@ const NO_REASON: &str = "a known bug requires a reason, such as the address of i
 /// What a signature can start with. A cycle or a missing order may also end in `-process` or `-realtime`.
 const ANOMALIES: &str = "stale-read phantom-value read-from-the-future lost-write missing-write duplicate \
     failed-write-visible divergence non-atomic-cas wrong-cas wrong-mismatch no-order invariant violation \
-    two-leaders assertion crash data-lost no-recovery revision-decreased revision-reused does-not-open wrong-data check-failed \
+    forbidden-event two-leaders assertion crash data-lost no-recovery revision-decreased revision-reused does-not-open wrong-data check-failed \
     garbage-read duplicate-elements cyclic-versions incompatible-order G0 G1a G1b G1c G-single G-nonadjacent G2-item \
     dirty-update future-read internal non-repeatable-read lost-update no-serial-order no-snapshot-order long-fork \
     wrong-total negative-value nil-balance unexpected-key watch-gap watch-duplicate watch-order watch-disagreement \

@@ -2,6 +2,7 @@
 
 use nemesis::fault::Event;
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU8;
 
 use anyhow::{Context, anyhow};
 use nemesis::backend::lab::MAX_NODES;
@@ -33,6 +34,10 @@ pub(crate) type Scenarios = BTreeMap<String, Scenario>;
 pub struct Scenario {
     repeat: Option<u32>,
     steps: Vec<Spanned<Step>>,
+    /// What it needs in place of the system's usual settings.
+    pub workload: Option<String>,
+    pub rate: Option<f64>,
+    pub nodes: Option<NonZeroU8>,
     /// The line of each step in its system file.
     #[serde(skip)]
     pub lines: Vec<usize>,
@@ -113,6 +118,9 @@ impl Scenario {
         }
         if self.repeat == Some(0) {
             return Err(Problem::new(section, "repeat", "it must be at least 1"));
+        }
+        if self.rate.is_some_and(|it| !(it.is_finite() && it > 0.0)) {
+            return Err(Problem::new(section, "rate", "it must be a positive number"));
         }
         if self.steps.is_empty() {
             return Err(Problem::new(
@@ -232,7 +240,7 @@ impl Known<'_> {
                     self.active.clear();
                 }
             }
-            Verb::Release(name) if name != "all" => self.require(name)?,
+            Verb::Release(name) | Verb::Reset(name) if name != "all" => self.require(name)?,
             Verb::Await(Condition::Point) if !self.is_armed => {
                 return Err("no point is armed; add `arm` before it".to_owned());
             }

@@ -3,6 +3,7 @@
 use anyhow::anyhow;
 use nemesis::plan::specs_named;
 use ordeal_cluster::Simulation;
+use ordeal_model::scenario::PREFIX;
 use ordeal_model::{AnyWorkload, Arrivals, System, WRITE_ONCE, Workload};
 
 use super::fit::prefers_write_once;
@@ -14,8 +15,36 @@ use super::storm;
 const UNOPTIMISED_RATE: f64 = 300.0;
 
 impl RunSpec {
+    /// Puts the settings that the run's scenario names in place of the omitted flags.
+    fn take_scenario_settings(&mut self, system: &System) -> anyhow::Result<()> {
+        let [fault] = &self.nemesis[..] else {
+            return Ok(());
+        };
+        let Some((name, scenario)) = fault
+            .strip_prefix(PREFIX)
+            .and_then(|it| system.scenarios.get_key_value(it))
+        else {
+            return Ok(());
+        };
+        if let Some(named) = scenario.workload.as_ref().filter(|_| self.omits(Flag::Workload)) {
+            let named = workload(named).map_err(|why| anyhow!("`workload` in [scenario.{name}]: {why}"))?;
+            self.give(Flag::Workload).workload = named;
+        }
+        if let Some(rate) = scenario.rate.filter(|_| self.omits(Flag::Rate)) {
+            self.give(Flag::Rate).rate = rate;
+        }
+        if let Some(nodes) = scenario
+            .nodes
+            .filter(|_| self.omits(Flag::Nodes) && !self.placement.is_own())
+        {
+            self.give(Flag::Nodes).nodes = nodes.get().into();
+        }
+        Ok(())
+    }
+
     /// Puts the system's usual load and limits in place of the omitted flags.
     pub(super) fn take_defaults(&mut self, system: &System) -> anyhow::Result<()> {
+        self.take_scenario_settings(system)?;
         let (defaults, usual) = (&system.defaults, &system.defaults.load);
         let [picks_workload, picks_rate, picks_concurrency] =
             [Flag::Workload, Flag::Rate, Flag::Concurrency].map(|it| self.omits(it));

@@ -120,7 +120,7 @@ fn obstacle(
         .into_iter()
         .flatten();
     let needs_leader = targets.any(Target::needs_leader)
-        || *verb == Verb::Await(Condition::Leader)
+        || matches!(verb, Verb::Await(Condition::Leader) | Verb::Lead(_))
         || fault.is_some_and(FaultSpec::needs_leader);
     let is_exercise = config.workload == AnyWorkload::Exercise;
     let clears = config
@@ -139,10 +139,19 @@ fn obstacle(
             "the system file does not say how to find the leader; add [leader]"
         }
         Verb::Isolate(_) if config.nodes < 2 => "it needs a second node; use --nodes",
-        Verb::Await(Condition::Snapshot) if config.system.snapshot_log.is_none() => {
+        Verb::Lead(_) if !config.system.can_transfer() => {
+            let cut = FaultSpec::from(Verb::Isolate(Target::Leader).fault(Target::Leader, &[])?);
+            return excluded(config, &cut).or_else(|| cluster.cannot(&cut));
+        }
+        Verb::Clients(_) if !config.follows_storms() => {
+            "only a linearizable workload of keys and values, such as register, can move its clients"
+        }
+        _ if verb.condition() == Some(Condition::Snapshot) && config.system.snapshot_log.is_none() => {
             "add `snapshot_log` to the system file"
         }
-        Verb::Await(Condition::Snapshot | Condition::Log) if !config.is_in_lab() => {
+        _ if matches!(verb.condition(), Some(Condition::Snapshot | Condition::Log))
+            && !config.is_in_lab() =>
+        {
             "logs can be followed only in the lab"
         }
         Verb::Arm(Point::Event(trigger)) => {

@@ -378,7 +378,9 @@ fn keep_kinds(script: &mut Script, keep: impl Fn(&str) -> bool) {
             step.options.optional = true;
             step.options.within.get_or_insert(Span(AFTERMATH * 2));
         }
-        let is_kept = kept.next().unwrap_or(true);
+        // Without its fault, a correct store does what is forbidden.
+        let is_moot = has_lost && matches!(step.verb, Verb::Forbid(_));
+        let is_kept = kept.next().unwrap_or(true) && !is_moot;
         match step.verb.target().filter(|_| step.options.name.is_some()) {
             Some(target) if !is_kept && step.options.began.is_none() => {
                 step.verb = Verb::Pick(target.clone());

@@ -31,6 +31,9 @@ pub(crate) struct MatrixArgs {
     /// Comma-separated sets of faults, with + between the faults of a set: none,partition,kill+pause. Default: --nemesis
     #[arg(long, value_delimiter = ',', value_name = "FAULT+...,...")]
     pub nemeses: Vec<String>,
+    /// Run each scenario of the system file, with its own workload, in place of other faults
+    #[arg(long, conflicts_with_all = ["nemeses", "nemesis", "scenario"])]
+    pub scenarios: bool,
     /// Number of runs of each combination. Their seeds count up from --seed, or from 1
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub runs: u32,
@@ -75,7 +78,7 @@ impl Matrix {
         if workloads.is_empty() && !run.omits(Flag::Workload) {
             workloads.push(run.workload);
         }
-        let runs_all = workloads.is_empty();
+        let runs_all = workloads.is_empty() && !args.scenarios;
         let known = || found.iter().flat_map(|(_, system)| AnyWorkload::all_of(system));
         if let Some(unknown) = workloads
             .iter()
@@ -98,6 +101,10 @@ impl Matrix {
                 "unknown fault `{unknown}`; use a preset (see `workloads list`), a fault on one node such as `kill-n1`, or one of: {known}"
             );
         }
+        let mut workloads = Vec::from_iter(workloads.into_iter().map(Some));
+        if workloads.is_empty() {
+            workloads.push(None);
+        }
         let mut combinations = Vec::new();
         for (name, system) in &found {
             // Two files may describe two versions of one system. They are then labelled as on the command line.
@@ -115,23 +122,48 @@ impl Matrix {
                 Some(error) if system.node.cargo.is_some() => return Err(error),
                 missing => missing.map(|error| format!("{error:#}")),
             };
+            let own = system
+                .scenarios
+                .keys()
+                .map(|name| vec![format!("{PREFIX}{name}")]);
+            let nemeses = if args.scenarios {
+                own.collect()
+            } else {
+                nemeses.clone()
+            };
+            if nemeses.is_empty() {
+                bail!(
+                    "the file of system {called} has no scenario: add one (see `workloads scenarios`), or remove --scenarios"
+                );
+            }
             for &workload in &workloads {
                 for nemesis in &nemeses {
                     let mut spec = run.clone();
                     spec.system_name.clone_from(name);
-                    spec.give(Flag::Workload).workload = workload;
+                    if let Some(workload) = workload {
+                        spec.give(Flag::Workload).workload = workload;
+                    }
                     if !nemesis.is_empty() {
                         spec.give(Flag::Nemesis).nemesis.clone_from(nemesis);
                     }
-                    let config = match unsupported_by(workload, system).or_else(|| missing.clone()) {
+                    let config = match workload
+                        .and_then(|it| unsupported_by(it, system))
+                        .or_else(|| missing.clone())
+                    {
                         Some(why) => Err(why),
                         None => {
                             Settings::for_system(system.clone(), &spec).map_err(|error| format!("{error:#}"))
                         }
                     };
+                    // The check of a pull request must not pass with a scenario that never ran.
+                    if let (Err(why), true) = (&config, args.scenarios) {
+                        bail!("{why}");
+                    }
                     combinations.push(Combination {
                         system: called.to_owned(),
-                        workload,
+                        workload: workload
+                            .or(config.as_ref().ok().map(|it| it.workload))
+                            .unwrap_or(spec.workload),
                         nemesis: match &nemesis[..] {
                             [] => "usual".to_owned(),
                             some => some.join("+"),
@@ -153,7 +185,7 @@ impl Matrix {
     pub(crate) fn run(&self, args: &MatrixArgs, jobs: Jobs) -> Result<u8> {
         let configs: Vec<Settings> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
         let common: Vec<String> = configs.iter().flat_map(settings).collect();
-        let names_faults = !(args.nemeses.is_empty() && args.many.run.nemesis.is_empty());
+        let names_faults = args.scenarios || !(args.nemeses.is_empty() && args.many.run.nemesis.is_empty());
         let pods = Pods::new("matrix", &args.many, &configs, names_faults)?;
         let edition = match &pods {
             Some(pods) => pods.edition(common),
@@ -254,6 +286,7 @@ mod tests {
     fn what_is_not_known_is_refused_before_anything_is_run() {
         for (words, expected) in [
             (&["--systems", "no-such"][..], "no-such"),
+            (&["--scenarios"], "has no scenario"),
             (&["--nemeses", "kill,earthquake"], "unknown fault `earthquake`"),
         ] {
             let refused = matrix(words).map(|_| ()).expect_err("refused").to_string();

@@ -125,7 +125,7 @@ impl Links {
         // The latch that holds this stream, if any. A held stream is still read, so that its sender does not back off.
         let mut hold: Option<Arc<Latch>> = None;
         loop {
-            if hold.take_if(|it| it.is_released()).is_some_and(|it| it.resets) {
+            if hold.take_if(|it| it.is_released()).is_some_and(|it| it.resets()) {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
             while let Some((_, read)) =
@@ -148,8 +148,10 @@ impl Links {
                     has_ended = !matches!(read, Ok(1..));
                     let bytes = read.map(|length| buffer[..length].to_vec());
                     let (from, to) = link()?;
-                    hold =
-                        hold.or_else(|| self.latches.catch((from, to), bytes.as_ref().map_or(0, Vec::len)));
+                    hold = hold.or_else(|| {
+                        self.latches
+                            .catch((from, to), bytes.as_deref().unwrap_or_default())
+                    });
                     in_flight.push_back((Instant::now() + self.delay(from, to), bytes));
                 }
             }

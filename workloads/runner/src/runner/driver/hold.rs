@@ -205,9 +205,9 @@ impl Driver<'_> {
         {
             // A replay must hold the same connection.
             hold.target = Target::Named(vec![node.clone()]);
-            hold.point = HoldPoint::Connection {
-                to: Target::Named(vec![to.clone()]),
-            };
+            if let HoldPoint::Connection { to: receivers, .. } = &mut hold.point {
+                *receivers = Target::Named(vec![to.clone()]);
+            }
         }
         if let Some(function) = caught().and_then(|it| it.function.as_ref()) {
             let name = function.name.clone();
@@ -256,7 +256,7 @@ impl Driver<'_> {
             matches!(hold.point, HoldPoint::Connection { .. }),
         );
         let (subject, is_receiver) = match &mut hold.point {
-            HoldPoint::Connection { to } if hold.during == During::Snapshot => (to, true),
+            HoldPoint::Connection { to, .. } if hold.during == During::Snapshot => (to, true),
             _ => (&mut hold.target, false),
         };
         let selected = self

@@ -299,7 +299,10 @@ impl Driver<'_> {
             .filter(|_| storm.failover.is_some())
         {
             let [from, to] = link.map(|node| storm.target(&[node]));
-            let mut step = Step::from(Verb::Arm(Point::Exact(HoldPoint::Connection { to })));
+            let mut step = Step::from(Verb::Arm(Point::Exact(HoldPoint::Connection {
+                to,
+                matching: None,
+            })));
             step.options.at = Some(from);
             let name = self.take_named(storm, step).await;
             storm.late.extend(name.map(|name| (name, left)));

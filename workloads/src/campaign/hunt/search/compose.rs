@@ -164,6 +164,12 @@ impl<'a> Search<'a> {
             _ => {}
         }
         (experiment.load.check_gap, experiment.load.quiet_period) = (row.check_gap, row.quiet_period);
+        let scenarios = &self.space.config.system.scenarios;
+        if let Some(own) = experiment.script().and_then(|it| scenarios.get(it)) {
+            experiment.workload = own.workload.clone().unwrap_or(experiment.workload);
+            experiment.nodes = own.nodes.map_or(experiment.nodes, u8::from);
+            experiment.load.rate = own.rate.or(experiment.load.rate);
+        }
         vary::apply(self.space, &params, &mut experiment);
         Some(experiment)
     }

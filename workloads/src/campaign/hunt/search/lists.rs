@@ -176,7 +176,10 @@ impl<'a> Search<'a> {
         let is_size_fixed = sets.len() > 1;
         let item = |set: &'a FaultSet| {
             let is_own = |it: &Experiment| it.includes(scenario) && (!is_size_fixed || it.nodes == set.nodes);
-            let is_first = |it: &Experiment| is_own(it) && it.workload == workload.workload.name();
+            // A user's scenario may name its own workload.
+            let is_first = |it: &Experiment| {
+                is_own(it) && (scenario.is_own() || it.workload == workload.workload.name())
+            };
             // A run that the budget has cut short counts for nothing.
             let first = self.runs(is_first).filter(|it| !it.is_cut_short()).count();
             let done = self

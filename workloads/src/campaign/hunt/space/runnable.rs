@@ -28,6 +28,17 @@ pub(crate) fn add_scenarios(
         let mut spec = spec.clone();
         spec.give(Flag::Nemesis).nemesis = vec![format!("{PREFIX}{name}")];
         spec.give(Flag::Workload).workload = config.workload;
+        if let Some(own) = system.scenarios.get(name) {
+            let named = [
+                (Flag::Workload, own.workload.is_some()),
+                (Flag::Nodes, own.nodes.is_some()),
+            ];
+            spec.omitted.extend(
+                named
+                    .into_iter()
+                    .filter_map(|(flag, is_named)| is_named.then_some(flag)),
+            );
+        }
         let refusal = |why: String, is_excluded| Refused {
             name: name.clone(),
             why,

@@ -2,6 +2,7 @@
 //! what produces the steps.
 
 mod faults;
+mod lead;
 mod nodes;
 mod points;
 mod stage;
@@ -188,6 +189,10 @@ impl Driver<'_> {
         };
         match &step.verb {
             Verb::Await(condition) => return self.await_step_condition(stage, step, *condition).await,
+            Verb::Forbid(condition) => return self.forbid(stage, step, *condition).await,
+            Verb::Lead(_) => self.lead(stage, step, &nodes).await?,
+            Verb::Clients(_) => self.aim_clients(&nodes)?,
+            Verb::Reset(name) => self.reset(stage, name).await,
             Verb::Arm(point) => return self.arm(stage, step, point).await,
             Verb::Fault(Fault::Named(name)) => {
                 return Err(format!("a plan cannot name the fault `{name}`; write it out"));
@@ -242,6 +247,21 @@ impl Driver<'_> {
         let is_quiet = load == Load::Reads && traffic.is_none();
         drop(traffic);
         self.run.steering.set_quiet(is_quiet);
+    }
+
+    /// Sends the load only to `nodes`, or else as usual if they are all that serve clients.
+    fn aim_clients(&self, nodes: &[NodeId]) -> Result<(), String> {
+        let mut places = self.places(nodes);
+        places.retain(|it| *it < self.pacing.cluster.clients);
+        if places.is_empty() {
+            return Err("none of these nodes serves clients".to_owned());
+        }
+        let is_usual = places.len() == self.pacing.cluster.clients;
+        self.set_load(if is_usual { Load::Usual } else { Load::Leaders });
+        if let Some(traffic) = &mut *self.run.observer.storm.lock() {
+            traffic.only_nodes = places;
+        }
+        Ok(())
     }
 
     fn hold_packets(&self, holds: bool) {

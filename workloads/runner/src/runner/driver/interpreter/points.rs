@@ -11,6 +11,10 @@ use tokio::task::spawn_blocking;
 use super::stage::{Active, Armed, Trap};
 use super::{ALL, Chosen, Driver, Stage};
 
+fn is_named(own: Option<&NodeId>, name: &str) -> bool {
+    name == ALL || own.is_some_and(|it| it.as_str() == name)
+}
+
 impl Driver<'_> {
     pub(super) async fn arm(&self, stage: &mut Stage, step: &Step, point: &Point) -> Chosen {
         let nodes = self.allowed(stage, step).await?;
@@ -49,6 +53,11 @@ impl Driver<'_> {
                 Trap::Event(watcher.map_err(|error| format!("{error:#}"))?)
             }
         };
+        if let Trap::Latch(latch, _) = &trap {
+            stage
+                .resetters
+                .push((step.options.name.clone(), Box::new(latch.resetter())));
+        }
         stage.armed.push(Armed {
             step: step.clone(),
             trap,
@@ -113,10 +122,21 @@ impl Driver<'_> {
         Some(vec![node])
     }
 
+    /// Like [`Self::release`], but a held connection is reset.
+    pub(super) async fn reset(&self, stage: &mut Stage, name: &str) {
+        for (own, reset) in &stage.resetters {
+            if is_named(own.as_ref(), name) {
+                reset();
+            }
+        }
+        self.release(stage, name).await;
+    }
+
     /// Lets go of the points of this name. One that has caught a node is recorded in the history.
     pub(super) async fn release(&self, stage: &mut Stage, name: &str) {
         stage.note_reached();
-        let is_meant = |own: Option<&NodeId>| name == ALL || own.is_some_and(|it| it.as_str() == name);
+        let is_meant = |own: Option<&NodeId>| is_named(own, name);
+        stage.resetters.retain(|(own, _)| !is_meant(own.as_ref()));
         for armed in Vec::from_iter(
             stage
                 .armed

@@ -17,6 +17,8 @@ use crate::runner::policy::pacing::whole_millis;
 use crate::runner::policy::storm::saves::Saves;
 use crate::runner::policy::takeover::Before;
 
+pub(super) type Resetter = Box<dyn Fn() + Send + Sync>;
+
 /// All times are on the run's clock.
 #[derive(Default)]
 pub(in crate::runner::driver) struct Stage {
@@ -31,6 +33,8 @@ pub(in crate::runner::driver) struct Stage {
     names: BTreeMap<NodeId, Vec<NodeId>>,
     pub(super) active: Vec<Active>,
     pub(super) armed: Vec<Armed>,
+    /// For each latch that has been armed, its name, and what makes its release reset a connection.
+    pub(super) resetters: Vec<(Option<NodeId>, Resetter)>,
     /// The steps whose points a node has reached.
     pub(super) reached: Vec<Step>,
     pub(in crate::runner::driver) saves: Arc<Mutex<Saves>>,

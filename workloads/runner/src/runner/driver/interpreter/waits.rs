@@ -5,6 +5,7 @@ use std::time::Duration;
 use nemesis::fault::script::{Condition, Step, Verb};
 use nemesis::fault::{Event, Trigger};
 use nemesis::{NodeId, Span, Target};
+use ordeal_judge::Note;
 use ordeal_model::AnyWorkload;
 
 use super::{Chosen, Driver, LOAD_ENDED, Mark, Stage};
@@ -40,11 +41,11 @@ impl Driver<'_> {
 
     /// Starts to follow the logs, if the first wait among `steps` is for a line.
     pub(super) async fn watch_logs(&self, stage: &mut Stage, steps: &[Step]) {
-        let Some(wait) = steps.iter().find(|it| matches!(it.verb, Verb::Await(_))) else {
+        let Some(wait) = steps.iter().find(|it| it.verb.condition().is_some()) else {
             return;
         };
-        let pattern = match wait.verb {
-            Verb::Await(Condition::Snapshot) => self
+        let pattern = match wait.verb.condition() {
+            Some(Condition::Snapshot) => self
                 .run
                 .config
                 .system
@@ -101,6 +102,22 @@ impl Driver<'_> {
         if !step.options.optional {
             stage.mark = Mark::new(self.now(), &self.run.observer);
         }
+        Ok(nodes)
+    }
+
+    /// Watches for `condition` until the step's time is over. If it is met, that is a finding, and the load ends.
+    pub(super) async fn forbid(&self, stage: &mut Stage, step: &Step, condition: Condition) -> Chosen {
+        let end = self.now() + self.limit_of(step);
+        let Some(nodes) = self.await_event(stage, step, condition).await? else {
+            let is_over = self.now() >= end;
+            return is_over.then(Vec::new).ok_or_else(|| LOAD_ENDED.to_owned());
+        };
+        let note = Note::Forbidden {
+            step: step.to_string(),
+            node: nodes.iter().map(NodeId::to_string).collect(),
+        };
+        note.record(&self.run.recorder, "forbidden");
+        self.run.faults.node_failed(format!("{step} failed"));
         Ok(nodes)
     }
 

@@ -15,6 +15,8 @@ pub(in crate::runner) struct Traffic {
     pub(in crate::runner) electing: Vec<usize>,
     /// While this is set, no writes are sent.
     pub(in crate::runner) only_reads: bool,
+    /// Unless it is empty, these nodes get all requests in turn.
+    pub(in crate::runner) only_nodes: Vec<usize>,
     clients: usize,
     has_redirects: bool,
     /// For each node that clients use, its reads and its writes in flight.
@@ -54,6 +56,7 @@ impl Traffic {
         let leading = Vec::from_iter(any.iter().copied().filter(leads));
         let every = if self.has_redirects { SCOUT_EVERY } else { 2 };
         let (nodes, turn) = match turn.is_multiple_of(every) {
+            _ if !self.only_nodes.is_empty() => (self.only_nodes.clone(), turn),
             // While the leaders are full, more redirects would show nothing.
             _ if leading.is_empty() && (leaders.is_empty() || !self.has_redirects) => (any, turn),
             true => (any, turn / every),
