@@ -58,27 +58,34 @@ pub fn odd_copy(dump: &Dump, all: &[Copies]) -> Option<Change> {
     })
 }
 
-/// What all copies of a sequence have left.
+/// A field varies by nature if it differs in more than one of this many copies.
+const RARELY: usize = 8;
+
+/// What nearly all copies of a sequence have left.
 #[derive(Debug)]
 pub struct Effect {
     first: Owner,
     entries: Dump,
-    /// The fields in which the copies differ.
+    /// The fields in which the copies often differ.
     varying: BTreeSet<String>,
 }
 
 impl Effect {
-    /// `None` without copies, or if they do not even have the same fields.
+    /// `None` without copies, or if they often do not even have the same fields.
     pub fn of(dump: &Dump, copies: &[Owner]) -> Option<Self> {
         let first = *copies.first()?;
         let entries = renamed(dump, first, first);
         let changes = Vec::from_iter(
             copies
                 .iter()
-                .flat_map(|it| entries.changes(&renamed(dump, *it, first))),
+                .map(|it| entries.changes(&renamed(dump, *it, first))),
         );
-        let varying = changes.iter().map(Change::field).collect();
-        (!changes.iter().any(is_presence)).then_some(Self {
+        let is_frequent = |is_meant: &dyn Fn(&Change) -> bool| {
+            changes.iter().filter(|it| it.iter().any(is_meant)).count() * RARELY > copies.len()
+        };
+        let mut varying = BTreeSet::from_iter(changes.iter().flatten().map(Change::field));
+        varying.retain(|field| is_frequent(&|it| it.field() == *field));
+        (!is_frequent(&is_presence)).then_some(Self {
             first,
             entries,
             varying,
@@ -89,7 +96,7 @@ impl Effect {
         !self.entries.entries.is_empty()
     }
 
-    /// A field in which one of the later `copies` differs, although a copy after it does not, so that neither time nor an
+    /// A field in which one of `copies` differs, although a copy after it does not, so that neither time nor an
     /// upgrade explains it. Nothing explains a copy that has left no key.
     pub fn exception(&self, dump: &Dump, copies: &[Owner]) -> Option<Change> {
         let changes = |copy: &Owner| {
@@ -166,6 +173,9 @@ mod tests {
             &[none.clone(), none.clone()],
             &[a.clone(), none.clone()]
         ));
+        let mut nearly_all = vec![a.clone(); 20];
+        nearly_all[7] = b.clone();
+        assert!(is_exception(&nearly_all, &nearly_all));
         assert!(!is_exception(&both, &[a.clone(), b.clone(), b.clone()]));
         assert!(!is_exception(&[a.clone(), b.clone()], &[b, a.clone()]));
         assert!(!is_exception(&[a.clone(), none.clone()], &[none, a]));

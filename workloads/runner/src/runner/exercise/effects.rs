@@ -33,27 +33,36 @@ impl<T: Testbed> Exerciser<T> {
         }
         let samples = Vec::from_iter(self.effects.known.iter().map(|(sample, _)| sample.clone()));
         let copies = self.send_copies(&samples, COPIES).await?;
-        let mut odd = None;
-        // The store may apply a request after it has responded, so only a second dump counts against it.
-        for wait in [Duration::ZERO, IDLE.max(self.options.settle)] {
-            let Some(dump) = self.dump_copies(wait).await else {
-                return Ok(());
-            };
-            let mut all = self.effects.known.iter().zip(&copies);
-            odd = all.find_map(|((sample, effect), copies)| Some((sample, effect.exception(&dump, copies)?)));
-            if odd.is_none() {
-                break;
-            }
-        }
-        if let Some((sample, change)) = odd {
-            let doubt = describe(sample, &change, &fault);
-            self.doubts.push(doubt);
-            self.effects.known.clear();
-        }
+        let Some(dump) = self.dump_copies(Duration::ZERO).await else {
+            return Ok(());
+        };
+        self.doubt_exception(dump, &copies, &format!("after `{fault}`"))
+            .await;
         if copies.iter().flatten().count() >= self.options.sequences.min(COPIES) / 2 {
             self.effects.compared.insert(fault);
         }
         Ok(())
+    }
+
+    /// Doubts the run if one of the `copies` of the known samples has had another effect.
+    async fn doubt_exception(&mut self, dump: Dump, copies: &[Vec<Owner>], when: &str) {
+        let exception = |known: &[(Sample, Effect)], dump: &Dump| {
+            let mut all = known.iter().zip(copies);
+            all.find_map(|((sample, effect), copies)| {
+                Some(describe(sample, &effect.exception(dump, copies)?, when))
+            })
+        };
+        // The store may apply a request after it has responded, so only a second dump counts against it.
+        if exception(&self.effects.known, &dump).is_some()
+            && let dump = self
+                .dump_copies(IDLE.max(self.options.settle))
+                .await
+                .unwrap_or(dump)
+            && let Some(doubt) = exception(&self.effects.known, &dump)
+        {
+            self.doubts.push(doubt);
+            self.effects.known.clear();
+        }
     }
 
     /// Chooses the samples from the first round's sequences, and learns their effects.
@@ -84,10 +93,22 @@ impl<T: Testbed> Exerciser<T> {
         let Some(dump) = self.dump_copies(wait).await else {
             return Ok(());
         };
-        let learned = samples.into_iter().zip(copies);
-        self.effects.known = Vec::from_iter(
-            learned.filter_map(|(sample, copies)| Some((sample, Effect::of(&dump, &copies)?))),
-        );
+        // A refusal may have come from a limit of the store, and not from the request.
+        let accepted = samples
+            .iter()
+            .zip(&copies)
+            .filter(|(sample, _)| ends_accepted(sample));
+        let Some(usual @ 1..) = accepted.map(|(_, copies)| copies.len()).max() else {
+            return Ok(());
+        };
+        let mut kept = Vec::new();
+        for (sample, copies) in samples.into_iter().zip(copies) {
+            if let Some(effect) = Effect::of(&dump, &copies).filter(|_| 2 * copies.len() >= usual) {
+                self.effects.known.push((sample, effect));
+                kept.push(copies);
+            }
+        }
+        self.doubt_exception(dump, &kept, "before any fault").await;
         Ok(())
     }
 
@@ -102,7 +123,7 @@ impl<T: Testbed> Exerciser<T> {
             let mut comparable = 0;
             for (turn, (owner, sample)) in turns.iter().zip(batch) {
                 let own = Vec::from_iter(responses.iter().filter(|it| it.owner == owner));
-                if is_comparable(&sample, &own) {
+                if is_comparable(&sample, &own, self.injected.is_empty()) {
                     copies[*turn].push(owner);
                     comparable += 1;
                 }
@@ -127,14 +148,14 @@ impl<T: Testbed> Exerciser<T> {
     }
 }
 
-fn describe(sample: &Sample, change: &Change, fault: &str) -> String {
+fn describe(sample: &Sample, change: &Change, when: &str) -> String {
     let Change { path, from, to } = change;
     let texts = Vec::from_iter(sample.iter().map(|it| abridged(&it.text)));
     // Ignoring whole keys would leave nothing to compare.
     let is_key = path.rsplit('/').next().and_then(Owner::of).is_some();
     let ignore = (!is_key).then(|| format!(", or \"{}\" in `ignore`", change.field()));
     format!(
-        "after `{fault}`, the requests `{}` had another effect than before: {path} is {to}, not {from}. Confirm that \
+        "{when}, the requests `{}` had another effect than usual: {path} is {to}, not {from}. Confirm that \
          with a built-in workload. If their effect may vary, list such a request in `except` of [exercise]{}",
         texts.join("; "),
         ignore.unwrap_or_default()

@@ -43,10 +43,11 @@ pub(super) fn candidates(sequences: &[Vec<Request>]) -> Vec<Sample> {
     all
 }
 
-/// Whether each request of a copy has a known outcome, and was accepted if that of its sample was.
-pub(super) fn is_comparable(sample: &Sample, responses: &[&Response]) -> bool {
+/// Whether each request of a copy has a known outcome, and was accepted if that of its sample was. If `is_exact`, it must
+/// also have been refused if that was.
+pub(super) fn is_comparable(sample: &Sample, responses: &[&Response], is_exact: bool) -> bool {
     let is_usual = |(request, response): (&Request, &&Response)| match response.outcome {
-        Outcome::Ok => true,
+        Outcome::Ok => request.is_accepted || !is_exact,
         Outcome::Fail => !request.is_accepted,
         Outcome::Info => false,
     };
