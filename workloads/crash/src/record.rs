@@ -470,12 +470,17 @@ impl Recorder<'_, '_> {
             return Ok(());
         }
         let (workload, started) = (self.store.workload, Instant::now());
-        let (mut reorganisations, mut previous) = (0, u64::MAX);
+        let earlier = self.load.acknowledged.len();
+        // The number of acknowledged writes at each reorganisation.
+        let mut reorganisations = Vec::new();
+        let mut previous = u64::MAX;
         for (number, mut write) in (0..self.remaining)
             .map_while(|number| workload.growth(number))
             .enumerate()
         {
-            let has_grown = number >= GROWTH_WRITES.0 && reorganisations >= REORGANISATIONS;
+            let acknowledged = self.load.acknowledged.len();
+            let has_grown =
+                acknowledged - earlier >= GROWTH_WRITES.0 && reorganisations.len() >= REORGANISATIONS;
             let is_large = number >= GROWTH_WRITES.1 || self.monitor.bytes.load(Relaxed) > LIMIT / 4;
             let is_done =
                 matches!(size, Size::GrowFor(time) if has_grown || is_large || started.elapsed() > time);
@@ -495,8 +500,10 @@ impl Recorder<'_, '_> {
             }
             self.complete(write, outcome, time)?;
             let calls = self.monitor.layout_calls.swap(0, Relaxed);
-            reorganisations += usize::from(calls > previous);
-            previous = calls;
+            if self.load.acknowledged.len() > acknowledged {
+                reorganisations.extend((calls > previous).then_some(acknowledged));
+                previous = calls;
+            }
         }
         std::thread::sleep(BACKGROUND);
         let writes = self.load.acknowledged.len();
@@ -504,9 +511,11 @@ impl Recorder<'_, '_> {
         if matches!(size, Size::GrowFor(_)) {
             let mut end = Instant::now();
             // The store may simply be full. Its last states are left out, since they may have no room for further writes.
-            if let Some(failure) = self.load.failure.take_if(|_| exit.is_none()) {
-                let sent = &self.load.sent;
-                end = sent[sent.partition_point(|sent| *sent < started).midpoint(writes)];
+            let kept = earlier.midpoint(writes);
+            let has_grown = reorganisations.partition_point(|it| *it < kept) >= REORGANISATIONS;
+            let is_harmless = self.load.failure.is_some() && exit.is_none() && (has_grown || self.is_full());
+            if let Some(failure) = self.load.failure.take_if(|_| is_harmless) {
+                end = self.load.sent[kept];
                 self.load.notes.push(format!(
                     "the load stopped growing after {writes} writes, because {failure}"
                 ));
@@ -516,13 +525,29 @@ impl Recorder<'_, '_> {
         if let Some(exit) = exit {
             self.load.failure = Some(format!("after {writes} writes, {exit}"));
         }
-        if reorganisations == 0 {
+        if reorganisations.is_empty() {
             self.load.notes.push(format!(
                 "the store was not seen to rotate or compact a file as it grew to {writes} writes; if it does so \
                  later, increase --writes or lower its thresholds"
             ));
         }
         Ok(())
+    }
+
+    /// Whether the store keeps failing the load's last write. If it is unsafe to repeat that, it is assumed to.
+    fn is_full(&mut self) -> bool {
+        let last = self
+            .load
+            .writes
+            .last()
+            .filter(|it| self.store.workload.is_idempotent(it));
+        let Some(write) = last.cloned() else {
+            return true;
+        };
+        (0..RETRIES).all(|_| {
+            let outcome = self.monitor.barrier.during(|| self.store.write(&write));
+            !matches!(outcome, Outcome::Ok { .. })
+        })
     }
 
     /// Reads the running store. If it fails before any crash, every later failure would be blamed on the wrong cause.
