@@ -100,16 +100,29 @@ impl Throttle {
         Self(machine.processors * 2)
     }
 
-    /// Returns the adjusted limit, given that the `running` clusters have just used this many `processors`. If the
-    /// machine is full or a cluster is starved, the limit drops below `running`, so the next run that ends is not
-    /// replaced. Otherwise it leaves room for more clusters.
-    pub(super) fn after(self, machine: Machine, running: usize, processors: f64, is_starved: bool) -> Self {
-        if is_starved || processors > machine.processors as f64 * FULL {
-            Self(self.0.min(running.saturating_sub(1)).max(1))
+    /// Returns the adjusted limit. If the clusters fill the machine or one is starved, the limit drops below their number,
+    /// so the next run that ends is not replaced. Otherwise it leaves room for more, unless other programs fill the machine.
+    pub(super) fn after(self, machine: Machine, load: Load) -> Self {
+        let processors = machine.processors as f64;
+        if load.is_starved || load.processors > processors * FULL {
+            Self(self.0.min(load.running.saturating_sub(1)).max(1))
+        } else if load.spare < processors * (1.0 - FULL) {
+            Self(self.0.max(machine.processors))
         } else {
-            Self(self.0.max(running + machine.processors.div_ceil(2)))
+            Self(self.0.max(load.running + machine.processors.div_ceil(2)))
         }
     }
+}
+
+/// What the last second has shown.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Load {
+    /// The number of clusters, and of the processors that they have used.
+    pub(super) running: usize,
+    pub(super) processors: f64,
+    /// The number of processors that further clusters could have had.
+    pub(super) spare: f64,
+    pub(super) is_starved: bool,
 }
 
 /// How many processors a cluster needs, given what `runs` have used.
@@ -192,6 +205,16 @@ pub(super) mod tests {
         }
     }
 
+    /// The load on a machine of two processors that has no other work.
+    fn load(running: usize, processors: f64, is_starved: bool) -> Load {
+        Load {
+            running,
+            processors,
+            spare: 2.0 - processors,
+            is_starved,
+        }
+    }
+
     fn machine(processors: usize, gib: u64) -> Machine {
         Machine {
             processors,
@@ -220,7 +243,7 @@ pub(super) mod tests {
             (4, 0.5, true, 3),
             (3, 0.5, false, 4),
         ] {
-            throttle = throttle.after(machine, running, processors, is_starved);
+            throttle = throttle.after(machine, load(running, processors, is_starved));
             assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), expected);
         }
     }
@@ -228,14 +251,19 @@ pub(super) mod tests {
     #[test]
     fn hunt_runs_many_cheap_clusters_without_waiting_for_one_to_end() {
         let (machine, runs) = (machine(2, 64), [run(0.1, 1, false)]);
-        let throttle = Throttle::new(machine).after(machine, 15, 1.0, false);
+        let throttle = Throttle::new(machine).after(machine, load(15, 1.0, false));
         assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), 16);
+        let beside_other_work = Load {
+            spare: 0.0,
+            ..load(16, 1.0, false)
+        };
+        assert_eq!(throttle.after(machine, beside_other_work), throttle);
     }
 
     #[test]
     fn idle_moments_do_not_let_a_hunt_fill_the_machine_with_costly_clusters() {
         let (machine, runs) = (machine(2, 64), [run(1.5, 1, false), run(0.4, 4, true)]);
-        let throttle = Throttle::new(machine).after(machine, 2, 0.1, false);
+        let throttle = Throttle::new(machine).after(machine, load(2, 0.1, false));
         assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), 2);
     }
 

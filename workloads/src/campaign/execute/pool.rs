@@ -15,10 +15,10 @@ use ordeal_model::Links;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::limit::Throttle;
+use super::limit::{Load, Throttle};
 use super::progress::{Progress, TICK};
 use super::shared_files::open_for_writing;
-use super::usage::{Machine, Meter, Process, Usage};
+use super::usage::{Machine, Meter, Process, Usage, idle_s};
 use super::{Executor, Job, Limit};
 use crate::campaign::child::{Exit, Ran};
 use crate::campaign::keep::forget;
@@ -100,6 +100,8 @@ pub(crate) struct Pool<'a> {
     exits: (Sender<Ending>, Receiver<Ending>),
     started: u64,
     sampled: Instant,
+    /// The machine's idle time at that sample.
+    idle_s: Option<f64>,
     /// When a progress line was printed, or a run ended.
     reported: Instant,
     shared_file: Option<PathBuf>,
@@ -124,6 +126,7 @@ impl<'a> Pool<'a> {
             exits: channel(),
             started: 0,
             sampled: Instant::now(),
+            idle_s: idle_s(),
             reported: Instant::now(),
             shared_file: None,
             needs_space: false,
@@ -293,6 +296,11 @@ impl<'a> Pool<'a> {
         let processes = Process::all();
         let inherited = Vec::from_iter(open_for_writing(std::process::id().into()));
         let (mut processor_s, mut is_starved) = (0.0, false);
+        let earlier = std::mem::replace(&mut self.idle_s, idle_s());
+        let mut spare_s = self
+            .idle_s
+            .zip(earlier)
+            .map_or(f64::INFINITY, |(now, then)| now - then);
         let half_s = self.machine.processors as f64 / 2.0 * self.sampled.elapsed().as_secs_f64();
         for run in self.running.values_mut() {
             let before = run.meter.usage;
@@ -309,6 +317,7 @@ impl<'a> Pool<'a> {
             } else {
                 // A turn of crash states would fill any machine, but is entitled to only half of it.
                 processor_s += used_s.min(half_s);
+                spare_s += (used_s - half_s).max(0.0);
             }
             let wall_s = run.meter.usage.wall_s;
             if run.load_began_s.is_none() && run.links.path("current").join("history.jsonl").exists() {
@@ -330,10 +339,14 @@ impl<'a> Pool<'a> {
         {
             self.shared_file = Some(path.clone());
         }
-        let processors = processor_s / self.sampled.elapsed().as_secs_f64();
-        self.throttle = self
-            .throttle
-            .after(self.machine, self.running.len(), processors, is_starved);
+        let interval_s = self.sampled.elapsed().as_secs_f64();
+        let load = Load {
+            running: self.running.len(),
+            processors: processor_s / interval_s,
+            spare: spare_s / interval_s,
+            is_starved,
+        };
+        self.throttle = self.throttle.after(self.machine, load);
         self.sampled = Instant::now();
     }
 

@@ -42,6 +42,12 @@ impl Machine {
     }
 }
 
+/// For how many seconds the machine's processors have been idle in all.
+pub(super) fn idle_s() -> Option<f64> {
+    let uptime = fs::read_to_string("/proc/uptime").ok()?;
+    uptime.split_whitespace().nth(1)?.parse().ok()
+}
+
 /// Returns the lowest memory limit of the control groups in `groups` and of their ancestors. `groups` is the content of
 /// `/proc/self/cgroup`. Both cgroup v1 and v2 are supported.
 fn memory_limit(groups: &str, root: &Path) -> Option<u64> {
