@@ -319,7 +319,8 @@ impl<T: Testbed> Exerciser<T> {
                     }
                     Err(error) => {
                         obstacle = Some(format!(
-                            "the dump of {name} fails: {error:.300}. If it fails only now and then, dump with a command that retries"
+                            "the dump of {name} fails: {error:.300}. If it is slow, raise --timeout. If it fails only now and \
+                             then, dump with a command that retries"
                         ));
                     }
                     Ok(Some(change)) if stable_since.is_some() => {
