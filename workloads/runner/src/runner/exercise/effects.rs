@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use nemesis::FaultSpec;
+use ordeal_cluster::TOO_LARGE;
 use ordeal_model::{Change, Dump, Effect, IDLE, Owner, abridged};
 
-use super::round::Exerciser;
-use super::samples::{Sample, candidates, is_comparable};
+use super::round::{Exerciser, failing_dump};
+use super::samples::{Sample, candidates, ends_accepted, has_half, is_comparable};
 use super::testbed::Testbed;
 
 /// The most samples that end with an accepted request, and with a refused one.
@@ -19,12 +20,17 @@ const MOST_ACCEPTED: usize = 4;
 const MOST_REFUSED: usize = 2;
 /// The copies of each sample. They show a bug that hits one request in twenty, 99 times in 100.
 const COPIES: usize = 100;
-/// A slow store gets only the copies that it takes in this time.
-const LONGEST_COPYING: Duration = Duration::from_secs(3);
+/// After this time, half of the copies are enough.
+const USUAL_COPYING: Duration = Duration::from_secs(3);
+/// The time that a slow store, or one that limits its rate, gets for that half.
+pub(super) const LONGEST_COPYING: Duration = Duration::from_secs(20);
+/// The wait after the store has refused copies or a dump.
+const BACKOFF: Duration = Duration::from_secs(1);
 
 impl<T: Testbed> Exerciser<T> {
-    /// Compares the effects of the samples, if a new kind of fault has been injected.
-    pub(super) async fn compare_effects(&mut self) -> Result<()> {
+    /// Compares the effects of the samples, if a new kind of fault has been injected. It waits up to `limit` for enough
+    /// copies.
+    pub(super) async fn compare_effects(&mut self, limit: Duration) -> Result<()> {
         let Some(fault) = self.injected.last().map(FaultSpec::label) else {
             return Ok(());
         };
@@ -32,13 +38,13 @@ impl<T: Testbed> Exerciser<T> {
             return Ok(());
         }
         let samples = Vec::from_iter(self.effects.known.iter().map(|(sample, _)| sample.clone()));
-        let copies = self.send_copies(&samples, COPIES).await?;
+        let copies = self.send_copies(&samples, COPIES, limit).await?;
         let Some(dump) = self.dump_copies(Duration::ZERO).await else {
             return Ok(());
         };
         self.doubt_exception(dump, &copies, &format!("after `{fault}`"))
             .await;
-        if copies.iter().flatten().count() >= self.options.sequences.min(COPIES) / 2 {
+        if !limit.is_zero() || has_half(&samples, &copies, COPIES) {
             self.effects.compared.insert(fault);
         }
         Ok(())
@@ -78,18 +84,17 @@ impl<T: Testbed> Exerciser<T> {
         } else {
             Duration::ZERO
         };
-        let tried = self.send_copies(&samples, 1).await?;
+        let tried = self.send_copies(&samples, 1, LONGEST_COPYING).await?;
         let Some(dump) = self.dump_copies(wait).await else {
             return Ok(());
         };
-        let ends_accepted = |sample: &Sample| sample.last().is_some_and(|it| it.is_accepted);
         let leaves_key = |copies: &[Owner]| Effect::of(&dump, copies).is_some_and(|it| it.has_keys());
         let tried = || samples.iter().zip(&tried);
         let accepted = tried().filter(|(sample, copies)| ends_accepted(sample) && leaves_key(copies));
         let refused = tried().filter(|(sample, copies)| !ends_accepted(sample) && !copies.is_empty());
         let chosen = accepted.take(MOST_ACCEPTED).chain(refused.take(MOST_REFUSED));
         let samples = Vec::from_iter(chosen.map(|(sample, _)| sample.clone()));
-        let copies = self.send_copies(&samples, COPIES).await?;
+        let copies = self.send_copies(&samples, COPIES, LONGEST_COPYING).await?;
         let Some(dump) = self.dump_copies(wait).await else {
             return Ok(());
         };
@@ -112,12 +117,25 @@ impl<T: Testbed> Exerciser<T> {
         Ok(())
     }
 
-    /// Sends each sample up to `times` times, and returns the owners of its comparable copies in order.
-    async fn send_copies(&mut self, samples: &[Sample], times: usize) -> Result<Vec<Vec<Owner>>> {
+    /// Sends each sample about `times` times, and returns the owners of its comparable copies in order. It goes on for up
+    /// to `limit` while it lacks half of them.
+    async fn send_copies(
+        &mut self,
+        samples: &[Sample],
+        times: usize,
+        limit: Duration,
+    ) -> Result<Vec<Vec<Owner>>> {
         let started = self.testbed.now();
         let mut copies = vec![Vec::new(); samples.len()];
-        let turns = Vec::from_iter((0..samples.len()).cycle().take(samples.len() * times));
-        for turns in turns.chunks(self.options.sequences) {
+        let planned = samples.len() * times;
+        if planned == 0 {
+            return Ok(copies);
+        }
+        let mut sent = 0;
+        loop {
+            let size = self.options.sequences.min(planned - sent % planned);
+            let turns = Vec::from_iter((sent..sent + size).map(|it| it % samples.len()));
+            sent += size;
             let batch = Vec::from_iter(turns.iter().map(|it| (self.new_probe(), samples[*it].clone())));
             let responses = self.testbed.send(self.writer, batch.clone()).await?;
             let mut comparable = 0;
@@ -132,19 +150,37 @@ impl<T: Testbed> Exerciser<T> {
                 self.ledger
                     .request(response.owner, response.request, response.outcome);
             }
-            if comparable < turns.len() / 2 || self.testbed.now() - started > LONGEST_COPYING {
-                break;
+            let elapsed = self.testbed.now() - started;
+            let is_stuck = comparable < size / 2 || sent >= planned;
+            if (is_stuck || elapsed > USUAL_COPYING)
+                && (elapsed >= limit || has_half(samples, &copies, times))
+            {
+                return Ok(copies);
+            }
+            if is_stuck {
+                self.testbed.sleep(BACKOFF).await;
             }
         }
-        Ok(copies)
     }
 
-    /// `None` if the dump fails. The round's own comparison reports that.
+    /// `None`, with a doubt, if the dump fails until the recovery limit.
     async fn dump_copies(&mut self, wait: Duration) -> Option<Dump> {
         self.testbed.sleep(wait).await;
         let keys = (self.keys.0, self.keys.1 + self.probes);
-        let (dump, _) = self.testbed.dump(self.writer, keys, &[]).await.ok()?;
-        Some(dump)
+        let deadline = self.testbed.now() + self.testbed.patience();
+        loop {
+            match self.testbed.dump(self.writer, keys, &[]).await {
+                Ok((dump, _)) => return Some(dump),
+                // The round's own comparison reports this.
+                Err(error) if error == TOO_LARGE => return None,
+                Err(error) if self.testbed.now() >= deadline => {
+                    let node = &self.options.nodes[self.writer];
+                    self.doubts.push(failing_dump(node, &error));
+                    return None;
+                }
+                Err(_) => self.testbed.sleep(BACKOFF).await,
+            }
+        }
     }
 }
 

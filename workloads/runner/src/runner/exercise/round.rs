@@ -11,6 +11,7 @@ use ordeal_model::{
     Witnesses, is_scenario,
 };
 
+use super::effects::LONGEST_COPYING;
 use super::options::Options;
 use super::samples::Effects;
 use super::testbed::Testbed;
@@ -135,7 +136,7 @@ impl<T: Testbed> Exerciser<T> {
                         self.confirm_requests(Scope::Store).await?;
                     }
                     // A store may mishandle only its first writes after a fault.
-                    self.compare_effects().await?;
+                    self.compare_effects(Duration::ZERO).await?;
                     // Hold back the last sequence until after the probes. If a probe came last, it could make the store
                     // sync the earlier writes to disk, and so hide a bug in which those writes are not synced.
                     let bulk = Vec::from_iter(due.drain(..due.len().saturating_sub(1)));
@@ -148,8 +149,8 @@ impl<T: Testbed> Exerciser<T> {
                     }
                     self.repeat_suspects(after).await?;
                     self.learn_effects().await?;
-                    // This compares them if the store was still recovering the first time.
-                    self.compare_effects().await?;
+                    // This compares them if the store took too few copies the first time.
+                    self.compare_effects(LONGEST_COPYING).await?;
                 }
                 self.send(self.writer, due).await?;
                 self.send_marker(sequences + after).await?;
@@ -317,12 +318,7 @@ impl<T: Testbed> Exerciser<T> {
                         let lasted = self.testbed.now() - started;
                         return Err(self.give_up(&name, &Failing::Dump, &error, lasted));
                     }
-                    Err(error) => {
-                        obstacle = Some(format!(
-                            "the dump of {name} fails: {error:.300}. If it is slow, raise --timeout. If it fails only now and \
-                             then, dump with a command that retries"
-                        ));
-                    }
+                    Err(error) => obstacle = Some(failing_dump(&name, &error)),
                     Ok(Some(change)) if stable_since.is_some() => {
                         own_changes += usize::from(node == self.writer && follows_requests);
                         obstacle = Some(change.advice());
@@ -356,4 +352,11 @@ impl<T: Testbed> Exerciser<T> {
         self.mark(&Mark::Compare(comparison));
         Ok(())
     }
+}
+
+pub(super) fn failing_dump(node: &str, error: &str) -> String {
+    format!(
+        "the dump of {node} fails: {error:.300}. If it is slow, raise --timeout. If it fails only now and then, dump with \
+         a command that retries"
+    )
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::Outcome;
-use ordeal_model::{Effect, Request, Response, rendered_size};
+use ordeal_model::{Effect, Owner, Request, Response, rendered_size};
 
 pub(super) type Sample = Vec<Request>;
 
@@ -52,4 +52,18 @@ pub(super) fn is_comparable(sample: &Sample, responses: &[&Response], is_exact: 
         Outcome::Info => false,
     };
     responses.len() == sample.len() && sample.iter().zip(responses).all(is_usual)
+}
+
+pub(super) fn ends_accepted(sample: &Sample) -> bool {
+    sample.last().is_some_and(|it| it.is_accepted)
+}
+
+/// Whether the samples that end with an accepted request have, on average, half of `times` copies.
+pub(super) fn has_half(samples: &[Sample], copies: &[Vec<Owner>], times: usize) -> bool {
+    let accepted = samples
+        .iter()
+        .zip(copies)
+        .filter(|(sample, _)| ends_accepted(sample));
+    let counts = Vec::from_iter(accepted.map(|(_, copies)| copies.len()));
+    2 * counts.iter().sum::<usize>() >= counts.len() * times
 }

@@ -81,6 +81,8 @@ pub(super) struct Quirks {
     pub(super) scenario_lag: Duration,
     /// Whether each `label` of a scenario is refused, but takes effect on the first node.
     pub(super) half_applies: bool,
+    /// The store serves this many requests in each ten seconds, and then no dump either.
+    pub(super) rate_limit: Option<usize>,
 }
 
 struct Write {
@@ -107,6 +109,8 @@ pub(super) struct Simulated {
     faults: usize,
     loaded_at: Duration,
     sent: usize,
+    /// The number of requests in each ten seconds.
+    windows: BTreeMap<u64, usize>,
     last_dump: Dump,
     events: Vec<Json>,
 }
@@ -212,7 +216,18 @@ impl Simulated {
         state
     }
 
+    /// Counts a request against the rate limit.
+    fn admit(&mut self) -> Result<(), &'static str> {
+        let count = self.windows.entry(self.now.as_secs() / 10).or_default();
+        *count += 1;
+        if self.quirks.rate_limit.is_some_and(|limit| *count > limit) {
+            return Err("refused: 503 too many requests");
+        }
+        Ok(())
+    }
+
     fn execute(&mut self, node: usize, text: &str) -> Result<(), &'static str> {
+        self.admit()?;
         let words = Vec::from_iter(text.split(' ').map(str::to_owned));
         let is_refused = |bug: &Bug| match *bug {
             Bug::Refuses {
@@ -342,6 +357,7 @@ impl Testbed for Simulated {
         keys: (usize, usize),
         older: &[(usize, usize)],
     ) -> Result<(Dump, usize), String> {
+        self.admit()?;
         let is_unreadable = |bug: &Bug| matches!(*bug, Bug::Unreadable(fault) if self.faults >= fault);
         if self.now < self.loaded_at || node + 1 == self.nodes && self.bugs.iter().any(is_unreadable) {
             return Err("refused: 500 checksum mismatch".to_owned());

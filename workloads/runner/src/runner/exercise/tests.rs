@@ -479,6 +479,19 @@ fn run_is_unknown_if_most_requests_never_take_effect() {
 }
 
 #[test]
+fn rate_limit_does_not_hide_ignored_writes() {
+    let quirks = Quirks {
+        rate_limit: Some(200),
+        ..Quirks::default()
+    };
+    for seed in 1..=3 {
+        let verdict = run(Simulated::new(1, quirks, vec![Bug::IgnoresWrites(23)]), &[], seed);
+        let is_doubted = verdict.doubts.iter().any(|it| it.contains("had another effect"));
+        assert!(is_doubted, "seed {seed}: {verdict:?}");
+    }
+}
+
+#[test]
 fn writes_that_every_node_ignores_after_a_fault_prevent_a_pass() {
     for (nodes, every) in [(1, 1), (3, 1), (1, 23), (3, 23)] {
         let verdict = run(
