@@ -22,8 +22,8 @@ use super::{Client, bind_params};
 
 /// The error of a dump that exceeds [`LARGEST_DUMP`]. The HTTP transport has the same limit and error.
 pub const TOO_LARGE: &str = "the response is larger than 4 MiB";
-/// The timeout of a shell command.
-const SHELL_LIMIT: Duration = Duration::from_secs(20);
+/// The timeout of a shell command, and the least one of a dump's request, which may read thousands of keys.
+const DUMP_LIMIT: Duration = Duration::from_secs(20);
 
 /// A system's `[exercise]`, for one cluster.
 #[derive(Debug)]
@@ -160,6 +160,7 @@ impl Exerciser {
         member: &Member,
         keys: (usize, usize),
     ) -> Result<(Dump, usize), String> {
+        let client = &with_dump_limit(client);
         let (table, node, prefix) = (&self.table, member.client, round_prefix(keys.0));
         let parse =
             |text: String| serde_json::from_str::<Json>(&text).unwrap_or_else(|_| text.as_str().into());
@@ -249,7 +250,7 @@ impl Exerciser {
             let (output, errors) = tokio::try_join!(read(stdout), read(stderr))?;
             std::io::Result::Ok((child.wait().await?, output, errors))
         };
-        match tokio::time::timeout(SHELL_LIMIT, run).await {
+        match tokio::time::timeout(DUMP_LIMIT, run).await {
             Ok(Ok((status, output, _))) if status.success() => Ok(output),
             Ok(Ok((status, _, errors))) => Err(format!(
                 "`{}` failed with {status}: {:.300}",
@@ -258,11 +259,20 @@ impl Exerciser {
             )),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!(
-                "`{}` did not finish within {SHELL_LIMIT:?}",
+                "`{}` did not finish within {DUMP_LIMIT:?}",
                 abridged(&text)
             )),
         }
     }
+}
+
+fn with_dump_limit(client: &Client) -> Client {
+    let mut client = client.clone();
+    client.patience = client.patience.max(DUMP_LIMIT);
+    if let Some(session) = &mut client.program {
+        session.timeout = client.patience;
+    }
+    client
 }
 
 /// Reads a pipe to its end. Bytes that are not UTF-8 are escaped, so that different dumps stay different.

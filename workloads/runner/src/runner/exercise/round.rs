@@ -356,7 +356,6 @@ impl<T: Testbed> Exerciser<T> {
 
 pub(super) fn failing_dump(node: &str, error: &str) -> String {
     format!(
-        "the dump of {node} fails: {error:.300}. If it is slow, raise --timeout. If it fails only now and then, dump with \
-         a command that retries"
+        "the dump of {node} fails: {error:.300}. If it fails only now and then, dump with a command that retries"
     )
 }
