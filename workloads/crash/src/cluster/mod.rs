@@ -18,6 +18,7 @@ mod setup;
 mod state;
 mod transfer;
 mod trial;
+mod volume;
 mod writes;
 
 use std::path::Path;
@@ -64,7 +65,7 @@ impl Crash {
             handle,
         };
         let record = on_thread(|| recorder.record(dir, args.budget(), args.required_time()))?;
-        let trials = Trials::new(recorder, dir, record.writes.len());
+        let trials = Trials::new(recorder, dir, record.volume);
         let recorded = match record.has_dumps {
             true => None,
             false => Some(recorder.judge(dir, || trials.control())?),
@@ -189,7 +190,7 @@ pub(super) fn replay(
         setup,
         handle,
     };
-    let trials = Trials::new(recorder, dir, history.len());
+    let trials = Trials::new(recorder, dir, volume::Volume::of(&history));
     let mut restarter = Restarter::new(subject, setup, (dir, handle), &trials)?;
     let mut replayed = Replayed::default();
     for _ in 0..REPLAYS {

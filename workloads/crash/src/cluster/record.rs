@@ -1,9 +1,10 @@
 //! Records the calls of all nodes while the scripts of the situations run.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use checker::history::{History, Nanos, Value};
 use nemesis::backend::lab::{LabHandle, MAX_NODES, NodeSpec};
 use nemesis::disk::{Image, Trace};
@@ -19,6 +20,7 @@ use super::name;
 use super::sequences::{Expectations, expectations};
 use super::setup::{CATCH_UP, LONG_ABSENCE, SNAPSHOT, Setup};
 use super::transfer::WriteLog;
+use super::volume::Volume;
 use super::writes::{Acknowledged, acknowledged_writes};
 use crate::recording::{LIMIT, Load, Recording};
 use crate::saved::HISTORY;
@@ -32,6 +34,8 @@ const RUNNING_HISTORY: &str = "history.jsonl";
 pub(super) const DATA: &str = "data";
 /// The folder of the run without faults.
 const CONTROL: &str = "control";
+/// The fewest writes that it waits for at a time.
+const CONTROL_STEP: usize = 200;
 /// A larger budget does not lengthen the recording.
 const LONGEST_BUDGET: Duration = Duration::from_secs(600);
 /// How long the nodes are left alone before the quiet moment.
@@ -40,6 +44,32 @@ const SETTLING: Duration = Duration::from_millis(300);
 const LAG_FACTOR: u64 = 8;
 /// The step of `snapshot` and `long-absence` during which the node falls behind.
 const LAG_STEP: usize = 1;
+
+/// Runs the load, whose history is at `path`, until it has stored `wanted`. Returns false if writes stop before that.
+fn fill(player: &mut Player<'_>, path: &Path, wanted: Volume) -> Result<bool> {
+    let deadline = Instant::now() + LONGEST_BUDGET;
+    let mut earlier = Volume::default();
+    loop {
+        // The step ends at the recovery limit at the latest.
+        let mut step = Step::from(Verb::Await(Condition::Write));
+        step.options.count = Some(wanted.writes.saturating_sub(earlier.writes).max(CONTROL_STEP) as u64);
+        step.options.optional = true;
+        let script = Script {
+            name: CONTROL.to_owned(),
+            repeat: 1,
+            steps: vec![step],
+        };
+        player.play(&script, deadline)?;
+        let stored = Volume::of(&History::open(path, &Default::default())?);
+        if stored.covers(wanted, earlier) {
+            return Ok(true);
+        }
+        if stored == earlier || Instant::now() >= deadline {
+            return Ok(false);
+        }
+        earlier = stored;
+    }
+}
 
 /// One run of a script.
 pub(super) struct Episode {
@@ -80,6 +110,7 @@ pub(super) struct ClusterRecord {
     pub(super) end: Instant,
     /// Whether a node changed files outside its data directory. The states lack those changes.
     pub(super) has_other_files: bool,
+    pub(super) volume: Volume,
     /// With `exercise`, this has only the expected dumps.
     history: Vec<u8>,
     /// The time of each event of the history, and the offset of its line.
@@ -164,7 +195,8 @@ impl Recorder<'_> {
             let (end, traces) = (Instant::now(), take_traces(session.player)?);
             let (config, mut history) = (&self.setup.config, std::fs::read(dir.join(RUNNING_HISTORY))?);
             let has_other_files = digests(&dirs) != digests(&load_dirs()?);
-            let mut writes = acknowledged_writes(&session.history()?, session.player);
+            let recorded = session.history()?;
+            let mut writes = acknowledged_writes(&recorded, session.player);
             if config.workload != AnyWorkload::Sequences {
                 session.player.finish(true, config.is_linearizable())?;
             }
@@ -181,6 +213,7 @@ impl Recorder<'_> {
                 journal: session.player.journal.clone(),
                 launched: session.player.launched,
                 has_other_files,
+                volume: Volume::of(&recorded),
                 lines: lines(&history, session.player),
                 recording: Recording::new(traces, dirs, session.load)?,
                 episodes: session.episodes,
@@ -210,25 +243,23 @@ impl Recorder<'_> {
         Ok((judged, Image::load(folder.path(), &[])?))
     }
 
-    /// The control of a stall: a new cluster gets this many writes, and an audit, but no fault.
-    pub(super) fn without_faults(self, dir: &RunDir, writes: usize) -> Contrast {
-        let mut step = Step::from(Verb::Await(Condition::Write));
-        step.options.count = Some(writes as u64);
-        step.options.optional = true;
-        let script = Script {
-            name: CONTROL.to_owned(),
-            repeat: 1,
-            steps: vec![step],
-        };
+    /// The control of a stall: a new cluster gets the `wanted` writes, and an audit, but no fault.
+    pub(super) fn without_faults(self, dir: &RunDir, wanted: Volume) -> Contrast {
         let folder = dir.join(CONTROL);
         let errors = crate::on_thread(|| {
             std::fs::create_dir_all(&folder)?;
-            self.with_cluster(&RunDir::existing(&folder), None, |player, _| {
-                player.play(&script, Instant::now() + LONGEST_BUDGET)?;
-                player.finish(true, true)
+            let path = folder.join(RUNNING_HISTORY);
+            let has_enough = self.with_cluster(&RunDir::existing(&folder), None, |player, _| {
+                let has_enough = fill(player, &path, wanted)?;
+                player.finish(true, true)?;
+                Ok(has_enough)
             })?;
-            let history = History::open(folder.join(RUNNING_HISTORY), &Default::default())?;
+            let history = History::open(&path, &Default::default())?;
             let stalls = lasting_errors(&history).context("it ended before its audit")?;
+            ensure!(
+                has_enough || !stalls.is_empty(),
+                "it stored less than the recording"
+            );
             anyhow::Ok((stalls, ordeal_judge::never_served(&history)))
         });
         match errors {

@@ -19,6 +19,7 @@ use ordeal_runner::{Judged, Settings, Trial, judge_silently};
 
 use super::record::{DATA, Recorder};
 use super::state::{ClusterState, Patience};
+use super::volume::Volume;
 use super::{Scene, name};
 use crate::explore::LOG_LINES;
 use crate::on_thread;
@@ -28,8 +29,6 @@ const WRITES: usize = 10;
 /// The rate of a trial's load, unless it needs many writes. The load also runs during every wait, where more requests
 /// would only take the processors from other states.
 const LOW_RATE: usize = 40;
-/// The control of a stall gets this many writes more than the recording had, since a trial goes on after its crash.
-const CONTROL_MARGIN: usize = 500;
 
 /// The most keys that follow the logs of a failed trial.
 const LISTED_KEYS: usize = 200;
@@ -38,8 +37,7 @@ const LISTED_KEYS: usize = 200;
 pub(super) struct Trials<'a> {
     recorder: Recorder<'a>,
     dir: &'a RunDir,
-    /// The acknowledged writes of the recording.
-    writes: usize,
+    recorded: Volume,
     control: OnceLock<Contrast>,
 }
 
@@ -60,21 +58,18 @@ pub(super) struct Tried {
 }
 
 impl<'a> Trials<'a> {
-    pub(super) fn new(recorder: Recorder<'a>, dir: &'a RunDir, writes: usize) -> Self {
+    pub(super) fn new(recorder: Recorder<'a>, dir: &'a RunDir, recorded: Volume) -> Self {
         Self {
             recorder,
             dir,
-            writes,
+            recorded,
             control: OnceLock::new(),
         }
     }
 
     /// The outcome of the run without faults. It runs once, when it is first needed.
     pub(super) fn control(&self) -> Contrast {
-        let run = || {
-            self.recorder
-                .without_faults(self.dir, self.writes + CONTROL_MARGIN)
-        };
+        let run = || self.recorder.without_faults(self.dir, self.recorded.of_control());
         self.control.get_or_init(run).clone()
     }
 
