@@ -60,11 +60,16 @@ fn fill(player: &mut Player<'_>, path: &Path, wanted: Volume) -> Result<bool> {
             steps: vec![step],
         };
         player.play(&script, deadline)?;
-        let stored = Volume::of(&History::open(path, &Default::default())?);
+        let history = History::open(path, &Default::default())?;
+        let stored = Volume::of(&history);
         if stored.covers(wanted, earlier) {
             return Ok(true);
         }
-        if stored == earlier || Instant::now() >= deadline {
+        let has_stalled = history
+            .nemesis_events()
+            .iter()
+            .any(|it| matches!(Entry::of(it), Entry::Note(Note::Audit(audit)) if !audit.failures.is_empty()));
+        if has_stalled || stored == earlier || Instant::now() >= deadline {
             return Ok(false);
         }
         earlier = stored;

@@ -12,7 +12,7 @@ use ordeal_cluster::TOO_LARGE;
 use ordeal_model::{Change, Dump, Effect, IDLE, Owner, abridged};
 
 use super::round::{Exerciser, failing_dump};
-use super::samples::{Sample, candidates, ends_accepted, has_half, is_comparable};
+use super::samples::{LONGEST_COPYING, Sample, candidates, ends_accepted, has_half, is_comparable};
 use super::testbed::Testbed;
 
 /// The most samples that end with an accepted request, and with a refused one.
@@ -22,8 +22,6 @@ const MOST_REFUSED: usize = 2;
 const COPIES: usize = 100;
 /// After this time, half of the copies are enough.
 const USUAL_COPYING: Duration = Duration::from_secs(3);
-/// The time that a slow store, or one that limits its rate, gets for that half.
-pub(super) const LONGEST_COPYING: Duration = Duration::from_secs(20);
 /// The wait after the store has refused copies or a dump.
 const BACKOFF: Duration = Duration::from_secs(1);
 

@@ -11,9 +11,8 @@ use ordeal_model::{
     Witnesses, is_scenario,
 };
 
-use super::effects::LONGEST_COPYING;
 use super::options::Options;
-use super::samples::Effects;
+use super::samples::{Effects, LONGEST_COPYING};
 use super::testbed::Testbed;
 use crate::runner::driver::rounds::Injection;
 

@@ -1,9 +1,13 @@
 //! The short sequences whose effects are compared before and after the faults.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use checker::history::Outcome;
 use ordeal_model::{Effect, Owner, Request, Response, rendered_size};
+
+/// The time that a slow store, or one that limits its rate, gets for half of the copies.
+pub(super) const LONGEST_COPYING: Duration = Duration::from_secs(20);
 
 pub(super) type Sample = Vec<Request>;
 
