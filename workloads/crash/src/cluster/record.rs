@@ -62,14 +62,17 @@ fn fill(player: &mut Player<'_>, path: &Path, wanted: Volume) -> Result<bool> {
         player.play(&script, deadline)?;
         let history = History::open(path, &Default::default())?;
         let stored = Volume::of(&history);
-        if stored.covers(wanted, earlier) {
-            return Ok(true);
-        }
         let has_stalled = history
             .nemesis_events()
             .iter()
             .any(|it| matches!(Entry::of(it), Entry::Note(Note::Audit(audit)) if !audit.failures.is_empty()));
-        if has_stalled || stored == earlier || Instant::now() >= deadline {
+        if has_stalled {
+            return Ok(false);
+        }
+        if stored.covers(wanted, earlier) {
+            return Ok(true);
+        }
+        if stored == earlier || Instant::now() >= deadline {
             return Ok(false);
         }
         earlier = stored;
@@ -261,10 +264,7 @@ impl Recorder<'_> {
             })?;
             let history = History::open(&path, &Default::default())?;
             let stalls = lasting_errors(&history).context("it ended before its audit")?;
-            ensure!(
-                has_enough || !stalls.is_empty(),
-                "it stored less than the recording"
-            );
+            ensure!(has_enough || !stalls.is_empty(), "its writes stopped early too");
             anyhow::Ok((stalls, ordeal_judge::never_served(&history)))
         });
         match errors {
