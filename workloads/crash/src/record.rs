@@ -501,7 +501,9 @@ impl Recorder<'_, '_> {
             self.complete(write, outcome, time)?;
             let calls = self.monitor.layout_calls.swap(0, Relaxed);
             if self.load.acknowledged.len() > acknowledged {
-                reorganisations.extend((calls > previous).then_some(acknowledged));
+                if calls > previous {
+                    reorganisations.push(acknowledged);
+                }
                 previous = calls;
             }
         }
