@@ -17,7 +17,7 @@ use ordeal_model::{Contrast, Doubt, DoubtKind, IncidentKind, Mark, Stall, WITNES
 use self::outage::{Extent, Outage};
 use super::incident::Incident;
 use crate::analysis::NEEDS_REPAIR;
-use crate::analysis::audit::{Audit, FailingRequest, error_kind};
+use crate::analysis::audit::{Audit, error_kind};
 use crate::analysis::coverage::Coverage;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::exercise::{is_exercise, name_of};
@@ -154,17 +154,19 @@ pub fn never_served(history: &History) -> Vec<String> {
     unserved.map(|(f, _)| f.to_owned()).collect()
 }
 
-/// What a control did not recover from. `None` if it ended before it could tell, or if nothing ever worked in it.
+/// What has failed an audit of a control. `None` if it ended before it could tell, or if nothing ever worked in it.
 pub fn lasting_errors(history: &History) -> Option<Vec<Stall>> {
-    let Some((_, audit)) = audits(history).find(|(_, it)| it.is_last) else {
-        return lasting_errors_of_exercise(history);
-    };
-    // An audit repeats only what has worked, so one without requests shows nothing.
-    if audit.requests == 0 {
-        return None;
+    // A store that is full may pass its last audit, which adds little to it.
+    let failures = audits(history).flat_map(|(_, it)| it.failures);
+    let mut stalls = Vec::from_iter(failures.map(|it| it.stall()));
+    match audits(history).find(|(_, it)| it.is_last) {
+        // An audit repeats only what has worked, so one without requests shows nothing.
+        Some((_, audit)) if audit.requests > 0 => stalls.extend(unfinished_work(history)),
+        Some(_) if stalls.is_empty() => return None,
+        None if stalls.is_empty() => return lasting_errors_of_exercise(history),
+        _ => {}
     }
-    let requests = audit.failures.iter().map(FailingRequest::stall);
-    Some(requests.chain(unfinished_work(history)).collect())
+    Some(stalls)
 }
 
 /// The kinds of request whose last responses were all failures. `None` for another workload, and for a

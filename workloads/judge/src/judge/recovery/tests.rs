@@ -338,3 +338,15 @@ fn control_in_which_nothing_worked_cannot_tell() {
         assert_eq!(lasting_errors(&history), expected, "{requests}");
     }
 }
+
+#[test]
+fn control_that_failed_an_audit_under_load_has_stalled_although_it_passes_its_last() {
+    let (at, mut failed) = failed_audit("failed", "507 full");
+    failed["is_last"] = false.into();
+    let history = history(
+        &json!({}),
+        vec![nemesis(at, &failed), nemesis(80, &audit(1, &[]))],
+    );
+    let stalls = lasting_errors(&history).expect("it can tell");
+    assert_eq!(Vec::from_iter(stalls.iter().map(|it| &*it.error)), ["507 full"]);
+}
