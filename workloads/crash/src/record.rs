@@ -536,7 +536,7 @@ impl Recorder<'_, '_> {
         Ok(())
     }
 
-    /// Whether the store keeps failing the load's last write. If it is unsafe to repeat that, it is assumed to.
+    /// Whether the store keeps failing the load's last write. That is never known of a write that is unsafe to repeat.
     fn is_full(&mut self) -> bool {
         let last = self
             .load
@@ -544,7 +544,7 @@ impl Recorder<'_, '_> {
             .last()
             .filter(|it| self.store.workload.is_idempotent(it));
         let Some(write) = last.cloned() else {
-            return true;
+            return false;
         };
         (0..RETRIES).all(|_| {
             let outcome = self.monitor.barrier.during(|| self.store.write(&write));
