@@ -113,7 +113,9 @@ pub mod responses {
 }
 
 pub mod scenario {
-    pub use crate::system::scenario::{BUILT_IN, FULL_DISK, PREFIX, built_in, named, place, situations};
+    pub use crate::system::scenario::{
+        BUILT_IN, FULL_DISK, PREFIX, Scenario, built_in, named, place, situations,
+    };
 }
 
 pub mod simulation {

@@ -161,6 +161,24 @@ fn hunt_tries_the_users_scenario_first_and_names_what_it_leaves_out() {
 }
 
 #[test]
+fn flags_of_a_hunt_go_before_the_settings_of_a_scenario() {
+    let more = "[scenario.mine]\nworkload = 'write-once'\nnodes = 5\nsteps = [{ pause = 'one' }, { await = 'write' }]";
+    for (flags, workload, nodes) in [
+        ("", "write-once", 5),
+        (" --workload register --nodes 3", "register", 3),
+    ] {
+        let dir = folder();
+        let hunt = with(dir.path(), SYSTEM, more).replacen("run", "hunt --runs 2 --jobs 1", 1);
+        let out = expect(dir.path(), &format!("{hunt}{flags}"), 2);
+        let line = out.lines().find(|it| it.contains("2  mine ")).expect(&out);
+        assert!(
+            line.contains(&format!(" {workload} ")) && line.contains(&format!(" {nodes} nodes")),
+            "{line}"
+        );
+    }
+}
+
+#[test]
 fn audit_may_follow_a_heal_by_name_only_if_no_other_fault_is_left() {
     let heals = r#"{ isolate = "one", as = "away" }, { heal = "away" }, { audit = true }"#;
     for (steps, code) in [

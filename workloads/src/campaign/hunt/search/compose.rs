@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use nemesis::{FaultSpec, Span};
 use ordeal_model::Params;
-use ordeal_runner::storm;
+use ordeal_model::scenario::Scenario as OwnScenario;
+use ordeal_runner::{Flag, storm};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -166,12 +167,27 @@ impl<'a> Search<'a> {
         (experiment.load.check_gap, experiment.load.quiet_period) = (row.check_gap, row.quiet_period);
         let scenarios = &self.space.config.system.scenarios;
         if let Some(own) = experiment.script().and_then(|it| scenarios.get(it)) {
-            experiment.workload = own.workload.clone().unwrap_or(experiment.workload);
-            experiment.nodes = own.nodes.map_or(experiment.nodes, u8::from);
-            experiment.load.rate = own.rate.or(experiment.load.rate);
+            self.take_settings_of(own, &mut experiment);
         }
         vary::apply(self.space, &params, &mut experiment);
         Some(experiment)
+    }
+
+    /// Gives the run of a user's scenario the settings that the scenario names. As in `run`, the flags go first.
+    fn take_settings_of(&self, own: &OwnScenario, experiment: &mut Experiment) {
+        let pins = &self.space.pins;
+        if let Some(workload) = own.workload.as_ref().filter(|_| pins.omits(Flag::Workload)) {
+            experiment.workload.clone_from(workload);
+        }
+        if let Some(nodes) = own
+            .nodes
+            .filter(|_| pins.omits(Flag::Nodes) && !pins.placement.is_own())
+        {
+            experiment.nodes = nodes.into();
+        }
+        if own.rate.is_some() && !self.space.is_rate_typed {
+            experiment.load.rate = own.rate;
+        }
     }
 
     /// Returns the faults and trigger events that one run may use. As in swarm testing (Groce et al., ISSTA 2012), most

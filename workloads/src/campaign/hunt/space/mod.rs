@@ -131,7 +131,16 @@ impl Space {
         let mut refused = Vec::new();
         for (set, (probe, config)) in sizes.iter_mut().zip(&usable) {
             set.standard = standard_faults(set, probe, config);
-            refused.extend((!chosen).then(|| runnable::add_scenarios(set, probe, config, &except)));
+            if !chosen {
+                let has_typed_nodes = !typed.omits(Flag::Nodes);
+                refused.push(runnable::add_scenarios(
+                    set,
+                    probe,
+                    config,
+                    &except,
+                    has_typed_nodes,
+                ));
+            }
         }
         let refused_scenarios = refused.into_iter().next().unwrap_or_default();
         let mut refused = Vec::new();

@@ -22,22 +22,18 @@ pub(crate) fn add_scenarios(
     spec: &RunSpec,
     config: &Settings,
     except: &[String],
+    has_typed_nodes: bool,
 ) -> Vec<Refused> {
     let (system, mut refused) = (&config.system, Vec::new());
     let runnable = |name: &String, is_allowed: &dyn Fn(&FaultSpec) -> bool| {
         let mut spec = spec.clone();
         spec.give(Flag::Nemesis).nemesis = vec![format!("{PREFIX}{name}")];
-        spec.give(Flag::Workload).workload = config.workload;
-        if let Some(own) = system.scenarios.get(name) {
-            let named = [
-                (Flag::Workload, own.workload.is_some()),
-                (Flag::Nodes, own.nodes.is_some()),
-            ];
-            spec.omitted.extend(
-                named
-                    .into_iter()
-                    .filter_map(|(flag, is_named)| is_named.then_some(flag)),
-            );
+        let own = system.scenarios.get(name);
+        if spec.omits(Flag::Workload) && own.is_none_or(|it| it.workload.is_none()) {
+            spec.give(Flag::Workload).workload = config.workload;
+        }
+        if !has_typed_nodes && own.is_some_and(|it| it.nodes.is_some()) {
+            spec.omitted.insert(Flag::Nodes);
         }
         let refusal = |why: String, is_excluded| Refused {
             name: name.clone(),
