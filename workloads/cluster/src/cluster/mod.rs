@@ -8,6 +8,7 @@ mod actions;
 mod assertion_output;
 pub(crate) mod binary;
 mod compose;
+mod differences;
 mod external;
 mod janitor;
 mod joining;

@@ -1,10 +1,12 @@
 //! Compares the state of the replicas at the end of a run.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ordeal_model::{Operation, ReplicaState, StateProbe, System};
 use sha2::{Digest, Sha256};
 
+use super::differences::differing;
 use super::{Cluster, Member, READY_EVERY};
 use crate::client::Client;
 
@@ -64,10 +66,7 @@ pub async fn states_of(
         (Some(request), _) => {
             let ask = |member: &Member| {
                 let node = member.client;
-                async move {
-                    let (applied, state) = client.replica(system, request, node).await.ok()?;
-                    Some((applied, short(state)))
-                }
+                async move { client.replica(system, request, node).await.ok() }
             };
             level(members, limit, ask).await
         }
@@ -85,14 +84,39 @@ async fn get_state(probe: &StateProbe, client: &Client, member: &Member) -> Opti
     Some((body.pointer(&probe.applied)?.as_u64()?, hash))
 }
 
-fn short(state: String) -> String {
+fn short(state: &str) -> String {
     if state.len() <= LONGEST_STATE {
-        return state;
+        return state.to_owned();
     }
     Sha256::digest(state)[..8]
         .iter()
         .map(|byte| format!("{byte:02x}"))
         .collect()
+}
+
+struct Answer<'a> {
+    member: &'a Member,
+    applied: u64,
+    state: String,
+}
+
+fn compared(answers: &[Answer<'_>]) -> Vec<ReplicaState> {
+    let state = |own: &Answer<'_>| {
+        let others = answers.iter().filter(|it| it.applied == own.applied);
+        let states = Vec::from_iter(others.map(|it| it.state.as_str()).chain([own.state.as_str()]));
+        let is_same = states.iter().all(|it| *it == own.state);
+        ReplicaState {
+            node: own.member.id.to_string(),
+            applied: own.applied,
+            hash: short(&own.state),
+            differing: if is_same {
+                BTreeMap::new()
+            } else {
+                differing(&states).pop().unwrap_or_default()
+            },
+        }
+    };
+    answers.iter().map(state).collect()
 }
 
 /// Asks every member until all report the same applied index, or for as long as `limit`.
@@ -103,19 +127,20 @@ async fn level<'a, F: Future<Output = Option<(u64, String)>>>(
 ) -> Vec<ReplicaState> {
     let deadline = Instant::now() + limit;
     loop {
-        let mut states = Vec::new();
+        let mut answers = Vec::new();
         for member in members {
-            let node = member.id.to_string();
-            states.extend(
-                ask(member)
-                    .await
-                    .map(|(applied, hash)| ReplicaState { node, applied, hash }),
-            );
+            if let Some((applied, state)) = ask(member).await {
+                answers.push(Answer {
+                    member,
+                    applied,
+                    state,
+                });
+            }
         }
         let is_level =
-            states.len() == members.len() && states.windows(2).all(|pair| pair[0].applied == pair[1].applied);
+            answers.len() == members.len() && answers.iter().all(|it| it.applied == answers[0].applied);
         if is_level || Instant::now() > deadline {
-            return states;
+            return compared(&answers);
         }
         tokio::time::sleep(READY_EVERY).await;
     }

@@ -13,6 +13,9 @@ pub struct ReplicaState {
     pub applied: u64,
     /// The digest of the state at that index.
     pub hash: String,
+    /// Some of its fields that another replica at that index lacks, or has with another value. By path, as JSON.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub differing: BTreeMap<String, String>,
 }
 
 /// Groups of replicas whose states differ at the same applied index.
@@ -39,6 +42,7 @@ mod tests {
             node: node.into(),
             applied,
             hash: hash.into(),
+            differing: BTreeMap::new(),
         };
         let apart = [state("n1", 5, "a"), state("n2", 6, "b"), state("n3", 6, "b")];
         assert!(divergences(&apart).is_empty());

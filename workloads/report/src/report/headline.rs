@@ -12,9 +12,10 @@ use checker::transactions::{AnomalyKind, Evidence, Shape};
 use checker::{Analysis, Anomaly, Asked, Counterexample, Verdict};
 use ordeal_judge::consistency::Consistency;
 use ordeal_judge::{Conduct, Coverage, DumpCheck, NOT_CHECKED, Violated, gave_up};
-use ordeal_model::Grade;
+use ordeal_model::{Grade, IncidentKind};
 
 use super::counterexample::{Look, ProofOperation, counterexample, moments, shown};
+use super::divergence::Divergence;
 use super::escape::shortened;
 use super::promise::{OF_DUMPS, kept, promise};
 use super::scale::{duration, seconds};
@@ -236,7 +237,7 @@ impl Brief {
 
     /// Describes a finding that has no counterexample.
     fn finding(&mut self, input: &ReportInput<'_>, details: &Details, finding: &AnomalyRecord) {
-        let Some(incident) = (details.incidents.iter())
+        let Some(mut incident) = (details.incidents.iter())
             .find(|it| it.finding.kind == finding.kind)
             .cloned()
         else {
@@ -258,8 +259,15 @@ impl Brief {
             return self.context(input, details, &moments, &BTreeSet::new());
         };
         self.headline = incident.headline;
-        let mut moments = Vec::from_iter(incident.facts.iter().map(|(at, _)| *at));
-        moments.extend(details.diagnosis.as_ref().map(|it| it.failure.0));
+        let mut start = details.diagnosis.as_ref().map(|it| it.failure.0);
+        if finding.kind == IncidentKind::Divergence.name()
+            && let Some(divergence) = Divergence::of(input.history)
+        {
+            incident.facts = divergence.facts;
+            incident.stuck = divergence.odd;
+            start = None;
+        }
+        let moments = Vec::from_iter(incident.facts.iter().map(|(at, _)| *at).chain(start));
         let fact = |(number, (at, text)): (usize, (Nanos, String))| Fact {
             number,
             time: format!("{} s", seconds(at.0, 3)),

@@ -19,6 +19,7 @@ mod context;
 mod counterexample;
 mod details;
 pub(crate) mod diagram;
+mod divergence;
 mod escape;
 mod exhibits;
 mod figures;

@@ -189,6 +189,7 @@ fn replica(applied: u64) -> ordeal_model::ReplicaState {
         node: "n1".into(),
         applied,
         hash: "a".into(),
+        differing: Default::default(),
     }
 }
 
