@@ -44,8 +44,8 @@ pub use logs::digest::{LogDigest, reached};
 pub use logs::exit_log::ExitLog;
 pub use verdict::Assessment;
 pub use verdict::absence::{
-    Decision, Evidence, Observation, Rate, Recurrence, Reproduction, Required, Side, Terms, Waiver, decide,
-    listed, measure,
+    Decision, Evidence, Observation, Progress, Rate, Recurrence, Reproduction, Required, Side, Terms, Waiver,
+    decide, listed, measure,
 };
 pub use verdict::company::{Company, Demands, Review};
 

@@ -3,10 +3,11 @@
 mod conclusion;
 mod confirm;
 mod crash;
+mod forecast;
 mod simulated;
 mod variation;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,8 +17,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use ordeal_cluster::Stop;
 use ordeal_judge::{
-    Decision, Evidence, Observation, Rate, Recurrence, Required, Side, Terms, Waiver, decide, measure,
-    principal,
+    Decision, Evidence, Observation, Progress, Rate, Recurrence, Required, Side, Terms, Waiver, decide,
+    measure, principal,
 };
 use ordeal_model::{KnownBug, Signature, origin, results_below};
 use ordeal_runner::{Settings, duration, latest};
@@ -176,6 +177,8 @@ struct RunningReplay<'a> {
     attempts: Attempts,
     store: PathBuf,
     started: Instant,
+    /// The kinds of fault that `reduce` has shown the bug to need.
+    needs: Vec<String>,
 }
 
 /// Creates a results directory for one replay of the finding in `folder`.
@@ -193,6 +196,7 @@ impl<'a> RunningReplay<'a> {
             attempts: Attempts::new()?.with_jobs(args.jobs),
             store,
             started: Instant::now(),
+            needs: bug.needs.iter().flatten().cloned().collect(),
         })
     }
 
@@ -254,7 +258,16 @@ impl<'a> RunningReplay<'a> {
             };
             nemesis::say!("  its rate here is not known {advice}");
         }
+        let (began, announced) = (Instant::now(), Cell::new(0));
+        let report = |progress: Progress| {
+            let has_changed = announced.replace(progress.fewest) != progress.fewest;
+            if has_changed || progress.runs.is_multiple_of(forecast::EVERY) {
+                nemesis::say!("  {}", forecast::forecast(progress, began.elapsed()));
+            }
+        };
         let terms = Terms {
+            needs: &self.needs,
+            report: &report,
             waived: &args.waive,
             is_untouched,
             is_changed,

@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::Result;
-use ordeal_model::{Grade, Signature, Situation};
+use ordeal_model::{Grade, Signature, Situation, fault_kind, includes};
 use serde::{Deserialize, Serialize};
 
 use super::{Observation, Rate, Recurrence, Required};
@@ -112,11 +112,34 @@ pub struct Terms<'a> {
     pub is_changed: bool,
     /// Whether there is time for more than the fewest passes.
     pub has_spare_time: &'a dyn Fn() -> bool,
+    /// The kinds of fault that experiments have shown the bug to need.
+    pub needs: &'a [String],
+    /// Is told after each run how far the decision has come, once the bug's rate is known.
+    pub report: &'a dyn Fn(Progress),
+}
+
+/// How many runs have passed, and how many must.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Progress {
+    pub runs: usize,
+    pub passes: usize,
+    /// The fewest passes that show a fix.
+    pub fewest: usize,
+    /// The passes after which the replay ends, as long as it has the time.
+    pub wanted: usize,
 }
 
 impl Terms<'_> {
-    fn required(&self, evidence: &Evidence) -> Required {
-        (evidence.required).only(|it| !self.waived.contains(&Waiver::Situation(it.clone())))
+    /// What a pass of `target` must reach. The failing runs may share a situation by chance. So one that no experiment
+    /// has shown to be needed is required only while most runs lack it, as they do if a change has removed it.
+    fn required(&self, evidence: &Evidence, target: &Side<'_>) -> Required {
+        let is_needed = |it: &Situation| matches!(it, Situation::Fault(family) if self.needs.iter().any(|need| includes(fault_kind(family), need)));
+        let is_usual = |situation: &Situation| {
+            let reached = target.runs.iter().filter(|it| it.reached.contains(situation));
+            reached.count() >= target.runs.len().div_ceil(2).max(1)
+        };
+        let is_waived = |it: &Situation| self.waived.contains(&Waiver::Situation(it.clone()));
+        (evidence.required).only(|it| !is_waived(it) && (is_needed(it) || !is_usual(it)))
     }
 }
 
@@ -213,7 +236,7 @@ pub fn decide(
     terms: &Terms<'_>,
 ) -> Result<(Decision, Rate, Rate)> {
     evidence.count_set_aside(Some(&target.fingerprint));
-    while let Some(run) = target.run_once(&terms.required(evidence))?
+    while let Some(run) = target.run_once(&terms.required(evidence, target))?
         && !run.outcome.is_failure()
     {
         if let Some(original) = &mut original
@@ -234,18 +257,24 @@ pub fn decide(
             Rate { failed: 0, .. } => evidence.affected().map(|(_, rate)| rate).sum(),
             here => here,
         };
-        if let Some(passes) = rate.passes_for_fix()
-            && let enough = *if (terms.has_spare_time)() {
+        let Some(passes) = rate.passes_for_fix() else {
+            continue;
+        };
+        let required = terms.required(evidence, target);
+        let progress = Progress {
+            runs: target.runs.len(),
+            passes: target.rate(&required).runs,
+            fewest: *passes.start(),
+            wanted: *if (terms.has_spare_time)() {
                 passes.end()
             } else {
                 passes.start()
-            }
-            && target.runs.len() >= enough
-            && target.rate(&terms.required(evidence)).runs >= enough
-            && target.exact_passes(&terms.required(evidence)) >= *passes.start()
-        {
+            },
+        };
+        if progress.passes >= progress.wanted && target.exact_passes(&required) >= progress.fewest {
             break;
         }
+        (terms.report)(progress);
     }
     let (before, decision) = (evidence.rate(), conclude(evidence, target, terms));
     let mut system = target.fingerprint.clone();
@@ -259,11 +288,11 @@ pub fn decide(
         evidence.count_set_aside(None);
         measure(evidence, target)?;
     }
-    Ok((decision, before, target.rate(&terms.required(evidence))))
+    Ok((decision, before, target.rate(&terms.required(evidence, target))))
 }
 
 fn conclude(evidence: &Evidence, target: &Side<'_>, terms: &Terms<'_>) -> Decision {
-    let required = terms.required(evidence);
+    let required = terms.required(evidence, target);
     let now = target.rate(&required);
     if now.failed > 0 {
         return Decision::Back;

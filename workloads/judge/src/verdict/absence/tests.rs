@@ -13,6 +13,8 @@ const PATIENT: Terms<'static> = Terms {
     is_untouched: false,
     is_changed: false,
     has_spare_time: &|| true,
+    needs: &[],
+    report: &|_| (),
 };
 const HURRIED: Terms<'static> = Terms {
     has_spare_time: &|| false,
@@ -225,11 +227,35 @@ fn pass_needs_what_all_failures_reached_except_the_defect() {
     };
     let missed = Recurrence::Missed(vec!["failover".parse().unwrap()]);
     assert_eq!(after(&["overlap"], &[]), (Decision::Untested(missed), 8));
-    assert_eq!(after(&["overlap", "failover"], &[]), (Decision::Gone, 60));
+    assert_eq!(after(&["overlap", "failover"], &[]), (Decision::Gone, 30));
+    assert_eq!(
+        after(&["overlap", "overlap", "failover"], &[]),
+        (Decision::Gone, 90)
+    );
     assert_eq!(
         after(&["overlap"], &["failover".parse().unwrap()]),
         (Decision::Gone, 30)
     );
+}
+
+#[test]
+fn pass_without_a_fault_that_the_bug_needs_never_counts() {
+    let mut evidence = measured(3, 3);
+    evidence
+        .required
+        .add_failure(&observed(true, &["fault:kill"]).reached);
+    let runs = vec![observed(false, &["fault:kill"]), observed(false, &["overlap"])];
+    let reports = std::cell::RefCell::new(Vec::new());
+    let terms = Terms {
+        needs: &["kill".to_owned()],
+        report: &|it| reports.borrow_mut().push((it.passes, it.fewest, it.wanted)),
+        ..PATIENT
+    };
+    assert_eq!(
+        replay(&mut evidence, repeating("new", runs), &terms),
+        (Decision::Gone, 59)
+    );
+    assert_eq!(reports.borrow()[..3], [(1, 10, 30), (1, 10, 30), (2, 10, 30)]);
 }
 
 #[test]
