@@ -42,6 +42,8 @@ pub struct Latch {
     pattern: Option<Regex>,
     pub(crate) caught: OnceLock<Caught>,
     is_released: AtomicBool,
+    /// When it is released at the latest. Only the latch of a stall has this.
+    pub(crate) until: Option<Instant>,
     /// How often each call has completed on each file.
     pub(crate) calls: Mutex<BTreeMap<(FileCall, PathBuf), u32>>,
     /// The functions in which it catches a thread.
@@ -89,6 +91,7 @@ impl Latch {
             pattern,
             caught: OnceLock::new(),
             is_released: AtomicBool::new(false),
+            until: None,
             calls: Mutex::default(),
             functions,
             entered: Mutex::default(),
@@ -98,6 +101,13 @@ impl Latch {
     pub(crate) fn selecting(selector: Selector) -> Arc<Self> {
         let mut latch = Self::new(HoldPoint::EachCall, false, BTreeSet::new());
         Arc::get_mut(&mut latch).expect("it is new").selection = Some(Selection(Mutex::new(selector)));
+        latch
+    }
+
+    /// The latch of a connection that stalls for this long.
+    pub(crate) fn stall(lasting: Duration) -> Arc<Self> {
+        let mut latch = Self::new(HoldPoint::Nothing, false, BTreeSet::new());
+        Arc::get_mut(&mut latch).expect("it is new").until = Some(Instant::now() + lasting);
         latch
     }
 
@@ -164,7 +174,32 @@ impl Latch {
     }
 
     pub(crate) fn is_released(&self) -> bool {
-        self.is_released.load(Ordering::Acquire)
+        self.is_released.load(Ordering::Acquire) || self.until.is_some_and(|it| it <= Instant::now())
+    }
+}
+
+/// Some bytes of one direction of a TCP connection between two nodes. Nodes are numbered from 0.
+#[derive(Clone, Copy, Debug)]
+pub struct Piece<'a> {
+    /// The sender and the receiver.
+    pub link: (usize, usize),
+    /// Their ports.
+    pub ports: [u16; 2],
+    /// The sequence number of the first byte. A piece may repeat an earlier one.
+    pub sequence: u32,
+    /// The bytes.
+    pub data: &'a [u8],
+}
+
+/// Follows the connections between nodes, to turn their bytes into text that the pattern of a hold can match.
+pub trait Decoder: Send {
+    /// Sees each piece. It need return the text only if that `is_wanted`.
+    fn read(&mut self, piece: Piece<'_>, is_wanted: bool) -> Option<String>;
+}
+
+impl std::fmt::Debug for dyn Decoder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a decoder")
     }
 }
 
@@ -174,6 +209,7 @@ pub(crate) struct ConnectionLatches {
     /// Whether `armed` has an entry. It is read for every packet.
     is_active: AtomicBool,
     armed: Mutex<Vec<Armed>>,
+    pub(crate) decoder: OnceLock<Mutex<Box<dyn Decoder>>>,
 }
 
 #[derive(Debug)]
@@ -196,9 +232,19 @@ impl ConnectionLatches {
         self.is_active.load(Ordering::Relaxed)
     }
 
-    /// Lets the armed latches catch a connection on which `data` is about to arrive over `link`. Returns the
+    /// Shows a piece to the decoder, if there is one. Returns its text while a latch is armed.
+    pub(crate) fn decode(&self, piece: Piece<'_>) -> Option<String> {
+        let decoder = self.decoder.get().filter(|_| !piece.data.is_empty())?;
+        decoder.lock().read(piece, self.is_active())
+    }
+
+    /// Lets the armed latches catch a connection on which a piece with this `text` is about to arrive. Returns the
     /// latch that caught it, if any.
-    pub(crate) fn catch(&self, link: (usize, usize), data: &[u8]) -> Option<Arc<Latch>> {
+    pub(crate) fn catch(
+        &self,
+        Piece { link, data, .. }: Piece<'_>,
+        text: Option<&str>,
+    ) -> Option<Arc<Latch>> {
         let length = data.len();
         if length == 0 || !self.is_active() {
             return None;
@@ -208,7 +254,10 @@ impl ConnectionLatches {
         self.is_active.store(!armed.is_empty(), Ordering::Relaxed);
         let catches = |it: &&Armed| {
             let (from, to) = &it.names;
-            let matches = |pattern: &Regex| pattern.is_match(&String::from_utf8_lossy(data));
+            let matches = |pattern: &Regex| {
+                pattern.is_match(&String::from_utf8_lossy(data))
+                    || text.is_some_and(|it| pattern.is_match(it))
+            };
             it.link == link
                 && it.latch.pattern.as_ref().is_none_or(matches)
                 && (it.latch).catch(

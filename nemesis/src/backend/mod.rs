@@ -11,6 +11,7 @@ mod listener;
 mod overload;
 pub(crate) mod proxy;
 pub mod ssh;
+mod stall;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +47,9 @@ pub trait Backend: Send {
 
     /// Like [`Backend::can`], for a backend that supports only some of the link faults that share an ability.
     fn can_degrade(&self, link: &Link) -> Result<(), Unsupported> {
+        if link.stall.is_some() {
+            return Err(stall::needs_switch());
+        }
         self.can(link.needs())
     }
 

@@ -138,6 +138,9 @@ pub(super) enum Verb {
         /// Bandwidth limit (1mbit, 512kbit)
         #[arg(long)]
         bandwidth: Option<Bandwidth>,
+        /// Now and then, stall one TCP connection for one to six times this long (lab only)
+        #[arg(long)]
+        stall: Option<Span>,
         /// Apply to the reverse direction too
         #[arg(long)]
         both: bool,

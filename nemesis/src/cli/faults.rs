@@ -48,6 +48,7 @@ impl Verb {
                 reorder,
                 corrupt,
                 bandwidth,
+                stall,
                 both,
                 lasting,
             } => {
@@ -63,9 +64,10 @@ impl Verb {
                     reorder: reorder.unwrap_or_default(),
                     corrupt: corrupt.unwrap_or_default(),
                     bandwidth: bandwidth.map(|bandwidth| bandwidth.0),
+                    stall,
                 };
                 if link.is_good() {
-                    let flags = "--delay, --loss, --duplicate, --reorder, --corrupt or --bandwidth";
+                    let flags = "--delay, --loss, --duplicate, --reorder, --corrupt, --bandwidth or --stall";
                     return Err(format!("specify at least one of {flags}"));
                 }
                 (FaultKind::Links { from, to, link, both }, lasting)

@@ -89,6 +89,9 @@ impl Exclusions {
             | (Pause { target }, Pause { .. }) => self.aims_at(fault, target),
             // A thread that is held misses its deadlines as a paused node does.
             (Pause { .. }, Hold { .. }) => fault.family() == "hold-function",
+            (Hold { .. }, Links { link, .. }) => {
+                excluded.family() == "hold-connection" && link.stall.is_some()
+            }
             (Partition { shape, direction }, Partition { .. } | Flap { .. }) => {
                 self.divides_like(fault, shape, *direction)
             }
@@ -205,6 +208,12 @@ mod tests {
             ("partition-one", 3, r#""partition","shape":"n2/n1,n3""#, true),
             ("partition-one", 3, r#""partition","shape":"halves""#, false),
             ("one-way", 3, r#""partition","shape":"one""#, false),
+            (
+                "hold-connection",
+                3,
+                r#""links","from":"all","to":"all","link":{"stall":"2s"}"#,
+                true,
+            ),
             (
                 "member-change",
                 3,

@@ -191,7 +191,7 @@ pub enum FaultKind {
         meanwhile: Vec<Meanwhile>,
         /// Which of `partition` and `kill` the run may inject, besides the faults that `during` and `meanwhile`
         /// require. The run uses them to cause a snapshot transfer, and after the hold to make the node the leader and
-        /// to restart it, so that clients read its state.
+        /// to restart it, so that clients read its state. With `late-connection`, connections stall meanwhile.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         with: Vec<StormPart>,
         /// The pairs of a point and an event that were tried already. The run tries all other pairs first.
@@ -253,6 +253,19 @@ impl FaultKind {
             meanwhile,
             with: Vec::new(),
             tried: Vec::new(),
+        }
+    }
+
+    /// Any connection between two nodes may stall, for `shortest` or several times as long.
+    pub fn late_connections(shortest: Span) -> Self {
+        Self::Links {
+            from: Target::All,
+            to: Target::All,
+            link: Link {
+                stall: Some(shortest),
+                ..Link::default()
+            },
+            both: true,
         }
     }
 
@@ -480,6 +493,7 @@ impl FaultKind {
         const SAME_CLOCK: &str = "it leaves the clock unchanged";
         const NO_BITS: &str = "it flips no bits";
         let (is_nothing, why) = match self {
+            Self::Links { link, .. } if link.stall == Some(Span::default()) => (true, "its stall is zero"),
             Self::Links { link, .. } => (link.is_good(), "it leaves the links unchanged"),
             Self::Flap { down, .. } | Self::CrashLoop { down, .. } => {
                 (down.0.is_zero(), "its down time is zero")

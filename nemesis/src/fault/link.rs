@@ -134,6 +134,9 @@ pub struct Link {
     /// Bandwidth limit in bits per second. Packets that overflow a short queue are dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<u64>,
+    /// Now and then, the bytes of one TCP connection wait for one to six times this long, while other connections go on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stall: Option<Span>,
 }
 
 fn is_never(value: &Probability) -> bool {
@@ -150,7 +153,11 @@ impl Link {
         reorder: Probability::NEVER,
         corrupt: Probability::NEVER,
         bandwidth: None,
+        stall: None,
     };
+
+    /// The family of the links that stall connections.
+    pub const LATE_CONNECTION: &str = "late-connection";
 
     /// True for a link that does nothing to its packets.
     pub fn is_good(&self) -> bool {
@@ -166,9 +173,11 @@ impl Link {
             reorder,
             corrupt,
             bandwidth,
+            stall,
             ..
         } = self;
-        let only_stops = delay.is_none() && [duplicate, reorder, corrupt].into_iter().all(is_never);
+        let only_stops =
+            delay.is_none() && stall.is_none() && [duplicate, reorder, corrupt].into_iter().all(is_never);
         match (only_stops, is_never(loss), bandwidth) {
             (true, true, None) => Ability::Partition,
             (true, false, None) => Ability::Loss,
@@ -182,6 +191,7 @@ impl Link {
         let never = |share: Probability| share == Probability::NEVER;
         match self {
             Link { cut: true, .. } => "cut",
+            Link { stall: Some(_), .. } => Self::LATE_CONNECTION,
             Link { delay: Some(_), .. } if never(self.reorder) => "delay",
             _ if !never(self.reorder) => "reorder",
             _ if !never(self.duplicate) => "duplicate",
@@ -192,7 +202,7 @@ impl Link {
         }
     }
 
-    /// Combines two faults on one link: delays add up, the lower bandwidth applies, and probabilities combine as
+    /// Combines two faults on one link: delays add up, the lower bandwidth and the longer stall apply, and probabilities combine as
     /// independent events.
     pub fn and(&self, other: &Link) -> Link {
         Link {
@@ -217,6 +227,7 @@ impl Link {
                 (Some(a), Some(b)) => Some(a.min(b)),
                 (a, b) => a.or(b),
             },
+            stall: self.stall.max(other.stall),
         }
     }
 }
@@ -250,6 +261,9 @@ impl fmt::Display for Link {
         }
         if let Some(bits) = self.bandwidth {
             parts.push(format!("bandwidth {}", Bandwidth(bits)));
+        }
+        if let Some(shortest) = self.stall {
+            parts.push(format!("connections stall for {shortest} or more"));
         }
         f.write_str(if parts.is_empty() { "good" } else { "" })?;
         f.write_str(&parts.join(", "))

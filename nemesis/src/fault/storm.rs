@@ -27,7 +27,7 @@ pub enum StormPart {
     KillAtSave,
     /// Some rounds have no partition.
     Rest,
-    /// Now and then, one connection between two nodes is held for an election or two.
+    /// Any connection between two nodes may stall in one direction, for one to six times as long as a failover takes.
     LateConnection,
     /// Some rounds ask the leader to transfer its leadership, and the next partition may interrupt the transfer.
     Handover,

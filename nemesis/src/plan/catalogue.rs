@@ -163,6 +163,7 @@ pub const OVERRIDABLE_FAULT_NAMES: &[&str] = &[
     "hang-up",
     "connection-reset",
     "late-request",
+    Link::LATE_CONNECTION,
     "stop",
     "upgrade",
     "downgrade",
@@ -319,6 +320,7 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
             bandwidth: Some(1_000_000),
             ..Link::default()
         }),
+        Link::LATE_CONNECTION => vec![FaultKind::late_connections(Span::from_millis(500))],
         "kill" => vec![
             kill(Target::One),
             kill(Target::Leader),

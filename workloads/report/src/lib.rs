@@ -28,6 +28,7 @@ pub use report::{
 pub use serve::{ServeArgs, run};
 
 pub mod diagram {
+    pub use crate::report::diagram::live::LiveDecoder;
     pub use crate::report::diagram::page;
 }
 pub use report::checklist::{checklist_html, checklist_markdown};

@@ -33,7 +33,7 @@ pub mod control {
 
 pub mod storm {
     pub use crate::config::storm::{
-        CLIENTS, ROUNDS, STEP_DOWN, allowed, components, faults_of, is_composite, mix, parts,
+        CLIENTS, ROUNDS, STEP_DOWN, allowed, components, faults_of, is_composite, mix, parts, shortest_stall,
     };
 }
 

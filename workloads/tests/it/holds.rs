@@ -46,6 +46,37 @@ fn held_connection_delivers_the_bytes_of_a_sender_that_gave_up_while_others_go_o
 }
 
 #[test]
+fn stalled_connections_arrive_whole_while_others_overtake_them() {
+    let case = |cluster: &str| {
+        let dir = folder();
+        let fault = json!({"fault": "links", "from": "n1", "to": "n2", "link": {"stall": "1100ms"}});
+        // One in twenty stalls, so a run whose 300 messages are all on time is less likely than one in a million.
+        let run = planned(dir.path(), &fault, 25);
+        let flags = format!("--system {MOCK}/system.toml --cluster {cluster}");
+        let out = expect(dir.path(), &format!("{run} {flags}"), 0);
+        assert!(out.contains("late-connection ("), "{out}");
+        let log = read(dir.path(), "n2/node.log");
+        let [late, on_time] = ["whole and late", "whole and on time"].map(|it| log.matches(it).count());
+        assert!(0 < late && late < on_time, "{cluster}: {log}");
+    };
+    std::thread::scope(|threads| {
+        threads.spawn(|| case("lab"));
+        case("loopback");
+    });
+}
+
+#[test]
+fn pattern_matches_the_text_that_the_diagram_shows_of_a_message() {
+    for cluster in ["lab", "loopback"] {
+        let dir = folder();
+        let run = planned(dir.path(), &hold("message to n2 matching snapshot at index"), 2);
+        let flags = format!("--system {MOCK}/system.toml:encoded --cluster {cluster}");
+        let out = expect(dir.path(), &format!("{run} {flags}"), 0);
+        assert!(out.contains("n1 -> n2"), "{out}");
+    }
+}
+
+#[test]
 fn reset_connection_loses_its_bytes() {
     for cluster in ["lab", "loopback"] {
         let (dir, mut fault) = (folder(), hold("connection"));
@@ -169,7 +200,7 @@ fn template_passes_a_storm_with_late_connections_and_handovers() {
         0,
     );
     assert!(
-        out.contains("hold-connection (") && out.contains("step-down ("),
+        out.contains("late-connection (") && out.contains("step-down ("),
         "{out}"
     );
 }

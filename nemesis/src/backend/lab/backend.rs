@@ -154,6 +154,9 @@ impl Backend for LabBackend {
         if self.is_on_loopback() && !works_on_loopback(link.needs(), Some(link)) {
             return Err(needs_full_lab());
         }
+        if link.stall.is_some() && matches!(self.network(), Network::Bridge(_)) {
+            return Err(crate::backend::stall::needs_switch());
+        }
         self.can(link.needs())
     }
 

@@ -9,11 +9,16 @@
 //! The forged segments have no TCP options, because the receiver would discard held bytes that carried their original
 //! timestamp, which is outdated by then.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::tcp::{ACK, FIN, RST, SYN, Segment, set_acknowledged};
-use crate::backend::latch::{ConnectionLatches, Latch};
+use rand::rngs::ChaCha8Rng;
+use units::Span;
+
+use super::tcp::{ACK, Ends, FIN, RST, SYN, Segment, set_acknowledged};
+use crate::backend::latch::{ConnectionLatches, Latch, Piece};
+use crate::backend::stall;
 
 /// The limit on the bytes that are held for one connection. Further bytes are dropped without an acknowledgement, so
 /// the sender must retransmit them.
@@ -40,12 +45,16 @@ pub(super) enum Forged {
 pub(super) struct HeldFlows {
     pub(super) latches: Arc<ConnectionLatches>,
     flows: Vec<Flow>,
+    /// When each open connection last carried data over a link that may stall it.
+    last_data: HashMap<((usize, usize), Ends), Instant>,
     pub(super) forged: Vec<Forged>,
 }
 
 #[derive(Debug)]
 struct Flow {
     latch: Arc<Latch>,
+    /// When it was caught.
+    since: Instant,
     link: (usize, usize),
     /// The template of the segments that are forged for the receiver. It has no data, the sequence number of the first
     /// byte that the receiver lacks, and the sender's latest acknowledgement and window.
@@ -79,8 +88,8 @@ impl Flow {
     }
 
     fn to_receiver(&self, segment: Segment<'_>) -> Forged {
-        let caught = self.latch.caught.get().filter(|_| !segment.data.is_empty());
-        Forged::ToReceiver(self.link, segment.packet(), caught.map(|it| it.since))
+        let since = (!segment.data.is_empty()).then_some(self.since);
+        Forged::ToReceiver(self.link, segment.packet(), since)
     }
 
     fn to_sender(&self, segment: Segment<'_>) -> Forged {
@@ -95,33 +104,83 @@ impl Flow {
 }
 
 impl HeldFlows {
-    /// Examines a packet that is about to arrive. Returns whether it is withheld.
-    pub(super) fn withholds(&mut self, link: (usize, usize), packet: &[u8]) -> bool {
-        let is_watched = !self.flows.is_empty() || self.latches.is_active();
-        let segment = is_watched.then(|| Segment::parse(packet)).flatten();
-        let Some(segment) = segment.filter(|it| it.flags & SYN == 0) else {
+    /// Notes a segment on a link that may stall, and returns how long its connection was silent. `None` for the first.
+    fn silence_before(&mut self, link: (usize, usize), segment: Segment<'_>) -> Option<Duration> {
+        let (connection, now) = ((link, segment.ends), Instant::now());
+        if segment.flags & RST != 0 {
+            self.last_data
+                .remove(&((link.1, link.0), segment.ends.reversed()));
+        }
+        let last = if segment.flags & (SYN | FIN | RST) != 0 {
+            self.last_data.remove(&connection)
+        } else if segment.data.is_empty() {
+            None
+        } else {
+            self.last_data.insert(connection, now)
+        };
+        last.map(|last| now - last)
+    }
+
+    /// Ends the stalls on the links that no longer `may_stall`.
+    pub(super) fn end_stalls(&mut self, may_stall: impl Fn((usize, usize)) -> bool) {
+        self.last_data.retain(|(link, _), _| may_stall(*link));
+        for flow in &self.flows {
+            if flow.latch.until.is_some() && !may_stall(flow.link) {
+                flow.latch.release();
+            }
+        }
+    }
+
+    /// Examines a packet that is about to arrive over a link with this `shortest_stall`. Returns whether it is withheld.
+    pub(super) fn withholds(
+        &mut self,
+        link: (usize, usize),
+        shortest_stall: Option<Span>,
+        packet: &[u8],
+        random: &mut ChaCha8Rng,
+    ) -> bool {
+        let is_watched = !self.flows.is_empty()
+            || shortest_stall.is_some()
+            || self.latches.is_active()
+            || self.latches.decoder.get().is_some();
+        let Some(segment) = is_watched.then(|| Segment::parse(packet)).flatten() else {
             return false;
         };
+        let silence = shortest_stall.and_then(|_| self.silence_before(link, segment));
+        if segment.flags & SYN != 0 {
+            return false;
+        }
+        let piece = Piece {
+            link,
+            ports: segment.ends.ports(),
+            sequence: segment.sequence,
+            data: segment.data,
+        };
+        let text = self.latches.decode(piece);
         let head = Segment {
             flags: ACK,
             data: &[],
             ..segment
         };
         let is_own = |flow: &Flow| (flow.link, flow.head.ends) == (link, segment.ends);
-        if !self.flows.iter().any(is_own) {
-            self.flows
-                .extend(self.latches.catch(link, segment.data).map(|latch| Flow {
-                    latch,
-                    link,
-                    head: Segment {
-                        acknowledged: segment.acknowledged.wrapping_sub(1),
-                        ..head
-                    },
-                    bytes: Vec::new(),
-                    has_fin: false,
-                    is_confirmed: false,
-                    due: Instant::now(),
-                }));
+        let stall = || stall::draw(shortest_stall?, silence, random).map(Latch::stall);
+        if !segment.data.is_empty()
+            && !self.flows.iter().any(is_own)
+            && let Some(latch) = self.latches.catch(piece, text.as_deref()).or_else(stall)
+        {
+            self.flows.push(Flow {
+                latch,
+                since: Instant::now(),
+                link,
+                head: Segment {
+                    acknowledged: segment.acknowledged.wrapping_sub(1),
+                    ..head
+                },
+                bytes: Vec::new(),
+                has_fin: false,
+                is_confirmed: false,
+                due: Instant::now(),
+            });
         }
         let Some(flow) = self.flows.iter_mut().find(|flow| is_own(flow)) else {
             return false;
@@ -212,10 +271,10 @@ impl HeldFlows {
             self.forged.push(flow.to_receiver(segment));
             true
         });
-        self.flows
-            .iter()
-            .filter(|it| it.is_sending())
-            .map(|it| it.due)
-            .min()
+        let next = |flow: &Flow| match flow.is_sending() {
+            true => Some(flow.due),
+            false => flow.latch.until,
+        };
+        self.flows.iter().filter_map(next).min()
     }
 }

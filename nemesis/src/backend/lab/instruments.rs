@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use super::disk::Disk;
 use super::{CallKind, Lab, Network, OnPacket, Replies};
+use crate::backend::latch::Decoder;
 use crate::disk::OnFileEvent;
 use crate::fault::node::NodeId;
 
@@ -42,6 +43,16 @@ impl Lab {
             }
             _ => false,
         }
+    }
+
+    /// Lets the patterns of holds also match the text that `decoder` makes of a message. A second decoder is ignored.
+    pub fn decode_messages(&self, decoder: Box<dyn Decoder>) {
+        let latches = match &self.inner.network {
+            Network::Switch { switch, .. } => &*switch.latches,
+            Network::Loopback(loopback) => &loopback.links().latches,
+            Network::Bridge(_) => return,
+        };
+        latches.decoder.get_or_init(|| decoder.into());
     }
 
     /// Delays TCP packets between nodes by about this many microseconds, unless a fault delays them. Requires the switch.

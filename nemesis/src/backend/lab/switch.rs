@@ -222,6 +222,8 @@ impl Works {
         while !stop.load(Ordering::Acquire) {
             if board.version() != self.version {
                 (self.version, self.rules) = board.current();
+                let may_stall = |(from, to)| self.rules.link(from, to).is_some_and(|it| it.stall.is_some());
+                self.flows.end_stalls(may_stall);
                 self.release_held();
                 board.obey(self.version);
             }
@@ -328,7 +330,15 @@ impl Works {
     /// Delivers a packet that has crossed its link, unless its connection is held. `fate` is `None` for a corrupted
     /// packet, which is never held.
     fn write(&mut self, from: usize, to: usize, packet: &[u8], fate: Option<Fate>, sent: Option<Instant>) {
-        if fate.is_none() || !self.flows.withholds((from, to), packet) {
+        let is_held = |works: &mut Self| {
+            let link = works.rules.link(from, to);
+            link.is_some_and(|it| {
+                works
+                    .flows
+                    .withholds((from, to), it.stall, packet, &mut works.rng)
+            })
+        };
+        if fate.is_none() || !is_held(self) {
             self.deliver(from, to, packet, fate, sent);
         }
     }

@@ -17,10 +17,14 @@ pub fn split_tcp(packet: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// A segment's source and destination address, followed by its source and destination port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Ends([u8; 8], [u8; 4]);
 
 impl Ends {
+    pub(super) fn ports(self) -> [u16; 2] {
+        [0, 2].map(|at| u16::from_be_bytes([self.1[at], self.1[at + 1]]))
+    }
+
     pub(super) fn reversed(mut self) -> Self {
         self.0.rotate_left(4);
         self.1.rotate_left(2);

@@ -54,7 +54,9 @@ impl ClusterSpec {
             fault.kind,
             FaultKind::Stop { .. } | FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. }
         );
+        let stalls = matches!(fault.kind, FaultKind::Links { link, .. } if link.stall.is_some());
         match self {
+            _ if stalls && !self.can_hold_connections() => Some("it needs the lab's switch".to_owned()),
             Self::Lab(LabNetwork::Loopback) if needs_namespaces(fault) => {
                 Some("it needs the full lab".to_owned())
             }
@@ -77,6 +79,11 @@ impl ClusterSpec {
     /// Whether the nodes are local processes without namespaces.
     pub fn is_on_loopback(&self) -> bool {
         matches!(self, Self::Lab(LabNetwork::Loopback))
+    }
+
+    /// Whether the traffic between the nodes passes through the lab's switch or its proxies.
+    pub fn can_hold_connections(&self) -> bool {
+        self.is_on_loopback() || matches!(self, Self::Lab(network) if network.has_switch())
     }
 
     /// Whether the user has given no way to inject any fault.

@@ -2,7 +2,7 @@
 //! blocks a node's file call, function or connection at a chosen `point`. The node reaches that point in a situation
 //! (`during`), and stays held while an event (`meanwhile`) happens.
 
-use nemesis::fault::script::{Point, Step, Verb};
+use nemesis::fault::script::{Point, Verb};
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
 use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec, Target};
@@ -97,7 +97,7 @@ impl Hold {
         matches!(self.point, HoldPoint::EachCall | HoldPoint::Call { .. })
     }
 
-    /// Whether this hold may inject `part` (a partition or a kill), through `with`, `during` or `meanwhile`.
+    /// Whether this hold may inject `part`, through `with`, `during` or `meanwhile`.
     pub(crate) fn uses(&self, part: StormPart) -> bool {
         self.with.contains(&part)
             || part_for_situation(&self.during) == Some(part)
@@ -118,13 +118,14 @@ impl Hold {
         of_situation.into_iter().chain(of_events)
     }
 
-    /// One representative fault for each additional kind that this hold uses: partition, kill, power failure or a
-    /// user-defined action.
+    /// One representative fault for each additional kind that this hold uses: partition, kill, power failure, late
+    /// connections or a user-defined action.
     pub fn companions(&self) -> Vec<FaultSpec> {
         let names = [
             (self.uses(StormPart::Partition), "partition-one"),
             (self.uses(StormPart::Kill), "kill-all"),
             (self.meanwhile.contains(&Meanwhile::PowerFailure), "power-failure"),
+            (self.uses(StormPart::LateConnection), "late-connection"),
         ];
         let built_in = names
             .into_iter()
@@ -208,12 +209,13 @@ impl Hold {
             && !matches!(self.during, During::Election | During::Snapshot)
         {
             "only an election or a snapshot transfer can happen again during a hold; change `during`"
-        } else if self
-            .with
-            .iter()
-            .any(|it| !matches!(it, StormPart::Partition | StormPart::Kill))
-        {
-            "`with` takes only `partition` and `kill`"
+        } else if self.with.iter().any(|it| {
+            !matches!(
+                it,
+                StormPart::Partition | StormPart::Kill | StormPart::LateConnection
+            )
+        }) {
+            "`with` takes only `partition`, `kill` and `late-connection`"
         } else {
             return None;
         };
@@ -227,21 +229,38 @@ impl Settings {
         (self.functions.as_deref()).or(self.system.node.functions.as_deref())
     }
 
+    /// The points of the run's holds, and those that its scripts arm.
+    fn hold_points(&self) -> impl Iterator<Item = &HoldPoint> {
+        let faults = || self.families.iter().flatten();
+        let of_holds = faults().filter_map(|it| match &it.kind {
+            FaultKind::Hold { point, .. } => Some(point),
+            _ => None,
+        });
+        let steps = faults().filter_map(FaultSpec::script).flat_map(|it| &it.steps);
+        of_holds.chain(steps.filter_map(|step| match &step.verb {
+            Verb::Arm(Point::Exact(point)) => Some(point),
+            _ => None,
+        }))
+    }
+
+    /// Whether the run holds a message that matches a pattern.
+    pub(crate) fn holds_messages(&self) -> bool {
+        (self.hold_points()).any(|it| {
+            matches!(
+                it,
+                HoldPoint::Connection {
+                    matching: Some(_),
+                    ..
+                }
+            )
+        })
+    }
+
     /// Returns the pattern of the functions to trace. `None` unless `--functions` was given or the run holds a
     /// function.
     pub fn traced_functions(&self) -> Option<&str> {
-        let mut holds = self.families.iter().flatten().filter_map(Hold::of);
-        let mut steps = self
-            .families
-            .iter()
-            .flatten()
-            .filter_map(FaultSpec::script)
-            .flat_map(|it| &it.steps);
-        let is_function =
-            |step: &Step| matches!(step.verb, Verb::Arm(Point::Exact(HoldPoint::Function { .. })));
-        self.function_pattern().filter(|_| {
-            self.functions.is_some() || holds.any(|it| it.is_of_function()) || steps.any(is_function)
-        })
+        let is_function = |it: &HoldPoint| matches!(it, HoldPoint::EachFunction | HoldPoint::Function { .. });
+        (self.function_pattern()).filter(|_| self.functions.is_some() || self.hold_points().any(is_function))
     }
 }
 

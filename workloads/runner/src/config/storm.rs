@@ -1,6 +1,7 @@
 //! Chooses the parts of a storm, within what the cluster supports and the system promises to withstand.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use nemesis::fault::{HoldPoint, StormPart};
@@ -49,10 +50,15 @@ const PARTS: [(StormPart, f64, &[&str]); 13] = [
     (StormPart::KillAll, 0.25, &["kill"]),
     (StormPart::KillAtSave, 0.0, &["kill"]),
     (StormPart::Rest, 0.3, &[]),
-    (StormPart::LateConnection, 0.5, &["hold-connection"]),
+    (StormPart::LateConnection, 0.5, &["late-connection"]),
     (StormPart::Handover, 0.5, &["handover"]),
     (StormPart::MemberChange, 0.2, &["member-change"]),
 ];
+
+/// The shortest stall of a connection, in a store whose `failover` takes this long, if that is known.
+pub fn shortest_stall(failover: Option<Duration>) -> Duration {
+    failover.map_or(Duration::from_secs(1), |it| it.max(Duration::from_millis(100)))
+}
 
 /// The parts of a fault, if it is a storm.
 pub fn parts(fault: &FaultSpec) -> Option<&[StormPart]> {
@@ -102,15 +108,9 @@ pub fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
 pub fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart> {
     let system = &config.system;
     let is_fair = |fault: &FaultSpec| {
-        // Check a hold by its target and point alone. Its partitions and kills need no check here, because it uses only
-        // those that are allowed.
-        let fault = &Hold::of(fault).map_or(fault.clone(), |it| {
-            FaultKind::hold(it.target, it.point, Vec::new()).into()
-        });
         config.exclusions.permit(fault) && config.promises_recovery(fault) && cluster.cannot(fault).is_none()
     };
-    let has_switch =
-        cluster.is_on_loopback() || matches!(cluster, ClusterSpec::Lab(network) if network.has_switch());
+    let has_switch = cluster.can_hold_connections();
     let is_supported = |part: &StormPart| match part {
         StormPart::Hold | StormPart::Delay => has_switch,
         StormPart::LateConnection => has_switch && system.driver != DriverKind::StdinJson,

@@ -205,6 +205,9 @@ impl Run<'_> {
     /// Runs the test, from a cluster whose processes have started until the history is complete. Returns the recorded
     /// changes to the nodes' files, if the run traced them.
     async fn go(self, signals: &Signals, live: &Arc<Live>) -> Result<Option<DiskRecord>> {
+        if let Some(lab) = self.cluster.lab().filter(|_| self.config.holds_messages()) {
+            lab.decode_messages(Box::new(ordeal_report::diagram::LiveDecoder::default()));
+        }
         let client = self.cluster.client(&self.config.system, self.config.timeout)?;
         let startup = self.await_cluster(&client, signals).await?;
 

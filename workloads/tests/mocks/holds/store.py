@@ -1,9 +1,10 @@
 """A store in the files of n1, whose background threads report what a hold does to them.
 
-    store.py INDEX PORT SIDE_PORT PEER_SIDE_ADDRESS [watchdog]
+    store.py INDEX PORT SIDE_PORT PEER_SIDE_ADDRESS [watchdog|encoded]
 """
 
 import array
+import base64
 import fcntl
 import http.server
 import os
@@ -19,6 +20,8 @@ index, port, side_port, peer, *options = sys.argv[1:]
 saved, lock = {}, threading.Lock()
 os.makedirs("keys", exist_ok=True)
 MESSAGE = bytes(range(251)) * 1200
+if "encoded" in options:
+    MESSAGE = b'{"data":"%s"}' % base64.b64encode(b"snapshot at index 7")
 
 
 def say(text):

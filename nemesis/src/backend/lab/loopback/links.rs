@@ -13,9 +13,11 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
+use units::Span;
 
 use crate::backend::lab::switch::draw;
-use crate::backend::latch::{ConnectionLatches, Latch};
+use crate::backend::latch::{ConnectionLatches, Latch, Piece};
+use crate::backend::stall;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::NodeId;
 use crate::fault::probe::LinkProbe;
@@ -119,12 +121,20 @@ impl Links {
         mut sink: &TcpStream,
     ) -> io::Result<()> {
         let mut buffer = vec![0; 32 * 1024];
+        let ports = [source, sink].map(|it| it.peer_addr().map_or(0, |it| it.port()));
         // The results of reads, each with its time of arrival. The end of the stream is delayed like its bytes.
         let mut in_flight: VecDeque<(Instant, io::Result<Vec<u8>>)> = VecDeque::new();
         let mut has_ended = false;
         // The latch that holds this stream, if any. A held stream is still read, so that its sender does not back off.
         let mut hold: Option<Arc<Latch>> = None;
+        // The number of bytes so far, and when the last ones came.
+        let (mut sequence, mut last_data) = (0_u32, None::<Instant>);
         loop {
+            if let Some(stall) = hold.as_ref().filter(|it| it.until.is_some())
+                && self.shortest_stall(link()?).is_none()
+            {
+                stall.release();
+            }
             if hold.take_if(|it| it.is_released()).is_some_and(|it| it.resets()) {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
@@ -148,14 +158,33 @@ impl Links {
                     has_ended = !matches!(read, Ok(1..));
                     let bytes = read.map(|length| buffer[..length].to_vec());
                     let (from, to) = link()?;
-                    hold = hold.or_else(|| {
-                        self.latches
-                            .catch((from, to), bytes.as_deref().unwrap_or_default())
-                    });
+                    if let Ok(data @ [_, ..]) = bytes.as_deref() {
+                        let piece = Piece {
+                            link: (from, to),
+                            ports,
+                            sequence,
+                            data,
+                        };
+                        let text = self.latches.decode(piece);
+                        let silence = last_data.map(|it| it.elapsed());
+                        hold = hold
+                            .or_else(|| self.latches.catch(piece, text.as_deref()))
+                            .or_else(|| self.stall((from, to), silence));
+                        sequence = sequence.wrapping_add(data.len() as u32);
+                        last_data = Some(Instant::now());
+                    }
                     in_flight.push_back((Instant::now() + self.delay(from, to), bytes));
                 }
             }
         }
+    }
+
+    fn shortest_stall(&self, (from, to): (usize, usize)) -> Option<Span> {
+        self.matrix.read().at(from, to).stall
+    }
+
+    fn stall(&self, link: (usize, usize), silence: Option<Duration>) -> Option<Arc<Latch>> {
+        stall::draw(self.shortest_stall(link)?, silence, &mut self.random.lock()).map(Latch::stall)
     }
 
     fn delay(&self, from: usize, to: usize) -> Duration {

@@ -135,7 +135,14 @@ pub fn start_on_loopback(
 pub fn works_on_loopback(ability: Ability, link: Option<&Link>) -> bool {
     match ability {
         Ability::Partition | Ability::Kill | Ability::Pause | Ability::Damage | Ability::Membership => true,
-        Ability::Links => link.is_none_or(|link| Link { delay: None, ..*link }.is_good()),
+        Ability::Links => link.is_none_or(|link| {
+            Link {
+                delay: None,
+                stall: None,
+                ..*link
+            }
+            .is_good()
+        }),
         Ability::Clock | Ability::Loss | Ability::Bandwidth | Ability::PowerFailure | Ability::Disk => false,
     }
 }

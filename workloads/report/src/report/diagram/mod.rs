@@ -4,6 +4,7 @@
 //! ever makes text nodes of them. All times are microseconds on the history's clock.
 
 mod decode;
+pub(crate) mod live;
 mod messages;
 #[cfg(test)]
 mod tests;

@@ -161,6 +161,7 @@ impl Driver<'_> {
     async fn try_hold(&mut self, storm: &mut Storm, mut hold: Hold, due: &[String]) -> (HoldResult, Hold) {
         (self.number, storm.misses) = (self.number + 1, 0);
         self.set_storm(storm, true).await;
+        self.set_stalls(storm, hold.uses(StormPart::LateConnection)).await;
         let (node, watched) = self.choose_nodes(storm, &mut hold).await;
         let fault = Hold {
             target: watched,
@@ -237,6 +238,7 @@ impl Driver<'_> {
             // its state.
             hold.with.retain(|_| hold.during != During::Load);
         }
+        self.set_stalls(storm, false).await;
         self.finish_situation(storm, situation, held.is_some()).await;
         if outcome != HoldResult::NoSituation {
             self.expose(storm, &hold, node).await;

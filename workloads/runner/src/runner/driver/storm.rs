@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use nemesis::fault::script::{Condition, Load, Point, Script, Step, Verb};
-use nemesis::fault::{HoldPoint, MembershipChange, StormPart};
+use nemesis::fault::{MembershipChange, StormPart};
 use nemesis::{FaultKind, NodeId, Span, Target};
 
 use super::Driver;
 use super::interpreter::Stage;
 use crate::config::schedule::Turn;
-use crate::config::storm::{ROUNDS, STEP_DOWN};
+use crate::config::storm::{ROUNDS, STEP_DOWN, shortest_stall};
 use crate::runner::policy::pacing::whole_millis;
 use crate::runner::policy::storm::rounds::{Change, Progress, Round, Rounds};
 use crate::runner::policy::storm::saves::Saves;
@@ -38,8 +38,8 @@ pub(super) struct Storm {
     /// The faults of the current round, and the current delay.
     active: Vec<NodeId>,
     delay: Option<NodeId>,
-    /// The holds of connections, each with the number of half rounds until it is released.
-    late: Vec<(NodeId, u32)>,
+    /// The fault that stalls connections, while it is active.
+    stalls: Option<NodeId>,
     /// The nodes that the last round has left together.
     majority: Vec<usize>,
     /// When the current round began.
@@ -91,7 +91,7 @@ impl Driver<'_> {
             rounds: Rounds::new(parts, nodes, config.seed ^ self.number.rotate_left(32)),
             active: Vec::new(),
             delay: None,
-            late: Vec::new(),
+            stalls: None,
             majority: Vec::from_iter(0..nodes.len()),
             since: stage.began.saturating_sub(LEAST_TIMEOUT),
             takeovers: Vec::new(),
@@ -149,6 +149,13 @@ impl Driver<'_> {
             if round.until == Progress::Reads && !config.follows_storms() {
                 round.until = Progress::Write;
             }
+            // A change of members and a start of all nodes may need every connection. So may a bare majority, which
+            // therefore gets them back after a round without progress.
+            let needs_connections = matches!(round.change, Some(Change::Removal(_)))
+                || round.restarts.len() == self.pacing.cluster.nodes.len()
+                || storm.misses > 0;
+            let stalls = parts.contains(&StormPart::LateConnection) && !needs_connections;
+            self.set_stalls(&mut storm, stalls).await;
             self.note_leader(&mut storm);
             match kills_at_saves {
                 true => self.kill_at_save(&mut storm, &round).await,
@@ -182,9 +189,8 @@ impl Driver<'_> {
         storm.stage.note(step, self.now());
     }
 
-    /// Undoes all faults of the storm.
+    /// Undoes the faults of the storm's rounds.
     pub(super) async fn heal(&mut self, storm: &mut Storm) {
-        self.release_connections(storm, |_| true).await;
         for name in std::mem::take(&mut storm.active)
             .into_iter()
             .chain(storm.delay.take())
@@ -250,12 +256,9 @@ impl Driver<'_> {
 
     pub(super) async fn play(&mut self, storm: &mut Storm, round: &Round) {
         self.begin_round(storm, round).await;
-        self.turn_late_connections(storm, round).await;
         let removal = self.request_change(storm, round).await;
         self.await_progress(storm, round).await;
-        self.turn_late_connections(storm, round).await;
         if let Some(removal) = removal {
-            self.release_connections(storm, |_| true).await;
             self.take(storm, Verb::Heal(removal.to_string())).await;
         }
         let least = self
@@ -279,7 +282,6 @@ impl Driver<'_> {
                 None
             }
             Change::Removal(node) => {
-                self.release_connections(storm, |_| true).await;
                 let (target, change) = (storm.target(&[node]), MembershipChange::Remove);
                 self.take_named(storm, FaultKind::Membership { target, change })
                     .await
@@ -287,31 +289,14 @@ impl Driver<'_> {
         }
     }
 
-    /// Counts down the held connections, releases those that are due, and may start to hold another. Called twice in
-    /// each round.
-    async fn turn_late_connections(&mut self, storm: &mut Storm, round: &Round) {
-        storm.late.iter_mut().for_each(|(_, left)| *left -= 1);
-        self.release_connections(storm, |left| left == 0).await;
-        // Hold no connection until the first round has measured the failover time, which a hold could distort.
-        if let Some((link, left)) = storm
-            .rounds
-            .late_connection(&round.majority)
-            .filter(|_| storm.failover.is_some())
-        {
-            let [from, to] = link.map(|node| storm.target(&[node]));
-            let mut step = Step::from(Verb::Arm(Point::Exact(HoldPoint::Connection {
-                to,
-                matching: None,
-            })));
-            step.options.at = Some(from);
-            let name = self.take_named(storm, step).await;
-            storm.late.extend(name.map(|name| (name, left)));
-        }
-    }
-
-    async fn release_connections(&mut self, storm: &mut Storm, is_due: fn(u32) -> bool) {
-        for (name, _) in Vec::from_iter(storm.late.extract_if(.., |it| is_due(it.1))) {
-            self.take(storm, Verb::Release(name.to_string())).await;
+    /// Whether connections between the nodes stall, each for as long as the measured failover or several times that.
+    pub(super) async fn set_stalls(&mut self, storm: &mut Storm, is_on: bool) {
+        if !is_on && let Some(name) = storm.stalls.take() {
+            self.take(storm, Verb::Heal(name.to_string())).await;
+        } else if is_on && storm.stalls.is_none() {
+            let failover = storm.failover.filter(|it| !it.is_zero());
+            let fault = FaultKind::late_connections(Span(whole_millis(shortest_stall(failover))));
+            storm.stalls = self.take_named(storm, fault).await;
         }
     }
 
@@ -367,18 +352,10 @@ impl Driver<'_> {
             timeout += self.pacing.cluster.startup;
         }
         let at = (is_split && condition != Condition::Read).then(|| storm.target(&round.majority));
-        let progress = |within| {
-            let mut step = wait(condition, within);
-            (step.options.at, step.options.count) =
-                (at.clone(), (condition == Condition::Read).then_some(READS));
-            step
-        };
-        // A bare majority may be unable to progress without a connection that is held, so release the holds if it
-        // stalls.
-        if !storm.late.is_empty() && !self.take(storm, progress(timeout / 3)).await {
-            self.release_connections(storm, |_| true).await;
-        }
-        if self.take(storm, progress(timeout)).await {
+        let mut progress = wait(condition, timeout);
+        progress.options.at = at;
+        progress.options.count = (condition == Condition::Read).then_some(READS);
+        if self.take(storm, progress).await {
             storm.takeovers.push(self.now() - storm.since);
             storm.takeovers.sort();
             storm.misses = 0;

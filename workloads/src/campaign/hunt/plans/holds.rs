@@ -45,16 +45,15 @@ pub(crate) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
     sweep_calls(plan, During::Action(action.label()), target(action)?)
 }
 
-/// Plans sweeps that hold connections between nodes, one for each situation (such as an election).
+/// Plans sweeps that hold connections between nodes, one for each situation (such as an election), if the user has
+/// named that fault. Other hunts have stalls of any connection instead.
 pub(crate) fn connections(plan: &mut Timeline<'_>) -> Option<()> {
-    plan.faults
-        .storm
-        .contains(&StormPart::LateConnection)
-        .then_some(())?;
+    plan.space.chosen_faults.as_ref()?;
     let mut holds = Vec::from_iter(named("hold-connection").iter().filter_map(Hold::of));
     holds.retain(|it| it.during != During::Snapshot || has_snapshots(plan));
     let lasting = length(plan) / holds.len() as u32;
-    holds.into_iter().try_for_each(|hold| sweep(plan, hold, lasting))
+    let planned = holds.into_iter().filter_map(|hold| sweep(plan, hold, lasting));
+    (planned.count() > 0).then_some(())
 }
 
 /// Plans a sweep over the functions that run under load. While a thread is held in one, the leader changes, the node
@@ -224,6 +223,9 @@ fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<(
     parts.retain(|part| *part == StormPart::Partition && plan.pace.failover != Failover::Never);
     parts.extend(plan.faults.survives_kills().then_some(StormPart::Kill));
     let mut hold = hold.fitted(&parts, plan.named(&["power-failure"]).is_some())?;
+    if hold.actions().next().is_none() && plan.draws_stalls() {
+        hold.with.push(StormPart::LateConnection);
+    }
     // One run holds only a few calls, so let each run begin with another event. Otherwise it would take many runs
     // before the second event is tried at all.
     if hold.is_of_call() {

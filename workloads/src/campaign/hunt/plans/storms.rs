@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use nemesis::FaultKind;
-use nemesis::fault::StormPart::{self, Delay, Hold, Kill, KillAll, KillAtSave, MemberChange, Partition};
+use nemesis::fault::StormPart::{
+    self, Delay, Hold, Kill, KillAll, KillAtSave, LateConnection, MemberChange, Partition,
+};
 use ordeal_runner::storm::{ROUNDS, mix};
 
 use super::timeline::Timeline;
@@ -21,7 +23,11 @@ const SAVED_OPERATIONS: u32 = 1000;
 /// are short, and later ones choose their other parts at random.
 pub(crate) fn storm(plan: &mut Timeline<'_>) -> Option<()> {
     if plan.round < 2 {
-        return start(plan, vec![Partition, Hold, Delay, Kill, KillAll], Duration::ZERO);
+        let mut parts = vec![Partition, Hold, Delay, Kill, KillAll];
+        if plan.round == 0 {
+            parts.push(LateConnection);
+        }
+        return start(plan, parts, Duration::ZERO);
     }
     let mut parts = mix(&plan.faults.storm, plan.random);
     if !parts.contains(&Kill) {
@@ -34,7 +40,7 @@ pub(crate) fn storm(plan: &mut Timeline<'_>) -> Option<()> {
 /// and that a restart would rebuild from its files.
 pub(crate) fn partitions(plan: &mut Timeline<'_>) -> Option<()> {
     let mut parts = match plan.round {
-        0 => vec![Partition, Hold, Delay],
+        0 => vec![Partition, Hold, Delay, LateConnection],
         _ => mix(&plan.faults.storm, plan.random),
     };
     parts.retain(|part| !matches!(part, Kill | KillAll | KillAtSave | MemberChange));
@@ -49,7 +55,11 @@ pub(crate) fn saves(plan: &mut Timeline<'_>) -> Option<()> {
     if plan.round >= 2 {
         least = least.max(time_for_all_rounds(plan));
     }
-    start(plan, vec![Partition, Hold, KillAtSave], least)
+    let mut parts = vec![Partition, Hold, KillAtSave];
+    if plan.draws_stalls() {
+        parts.push(LateConnection);
+    }
+    start(plan, parts, least)
 }
 
 /// How long a storm of [`ROUNDS`] rounds takes. Zero until a failover has been timed.

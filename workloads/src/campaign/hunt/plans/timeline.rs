@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use nemesis::fault::StormPart;
 use nemesis::plan::FaultStep;
-use nemesis::{FaultKind, FaultSpec, NodeId, Target};
+use nemesis::{FaultKind, FaultSpec, NodeId, Span, Target};
 use ordeal_runner::triggers::holds_fsyncs;
-use ordeal_runner::{Settings, removes_leader};
+use ordeal_runner::{Settings, changes_version, removes_leader, storm};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -197,9 +198,39 @@ impl<'a> Timeline<'a> {
         restart + self.millis(250..550).max(serving).max(self.pace.least_rest)
     }
 
+    /// Decides at random whether connections stall during this turn. They never do in a first turn, which times the
+    /// system or ticks an item of the checklist, or in a system that need not withstand partitions.
+    pub(crate) fn draws_stalls(&mut self) -> bool {
+        let parts = [StormPart::Partition, StormPart::LateConnection];
+        self.round > 0 && parts.iter().all(|it| self.faults.storm.contains(it)) && self.chance(0.5)
+    }
+
+    /// Lets connections stall from the first step to the end of the last, in half of the plans. Storms and holds
+    /// arrange that themselves.
+    fn add_stalls(&mut self, end: Duration) {
+        // An operator's request may fail if a connection is late.
+        let is_unfit = |it: &FaultStep| {
+            storm::is_composite(&it.fault)
+                || it.fault.kind.action().is_some()
+                || matches!(it.fault.kind, FaultKind::Membership { .. })
+                || changes_version(&it.fault)
+        };
+        if self.steps.is_empty() || self.steps.iter().any(is_unfit) || !self.draws_stalls() {
+            return;
+        }
+        let failover = match self.pace.failover {
+            Failover::After(took) => Some(took),
+            _ => None,
+        };
+        let fault = FaultKind::late_connections(Span(whole_millis(storm::shortest_stall(failover))));
+        self.steps
+            .push(step(WARM_UP, fault.into(), end.saturating_sub(WARM_UP)));
+    }
+
     /// The steps, and the length of the load; `None` if the system permits none of them.
-    pub(crate) fn finish(self) -> Option<(Faults, Duration)> {
+    pub(crate) fn finish(mut self) -> Option<(Faults, Duration)> {
         let end = self.steps.iter().map(|step| step.at.0 + step.lasting.0).max();
+        self.add_stalls(end.unwrap_or_default());
         let end = end.unwrap_or_default().max(self.now);
         let steps = self.faults.restrict(self.steps);
         (!steps.is_empty()).then_some((Faults::Planned(steps), whole_millis(end) + WARM_UP))

@@ -1,7 +1,7 @@
 //! HTTP/2 frames (RFC 9113), and the gRPC messages in them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::sync::Arc;
 
 use ordeal_model::CallSide;
 
@@ -26,9 +26,9 @@ const PRIORITY: u8 = 0x20;
 #[derive(Default)]
 pub(super) struct Calls {
     /// The path of each request, by the direction in which it was sent and its HTTP/2 stream.
-    paths: BTreeMap<(StreamId, u32), Option<Rc<str>>>,
+    paths: BTreeMap<(StreamId, u32), Option<Arc<str>>>,
     /// Requests share their paths, because one byte of HPACK can repeat a long one.
-    distinct: BTreeSet<Rc<str>>,
+    distinct: BTreeSet<Arc<str>>,
 }
 
 impl Calls {

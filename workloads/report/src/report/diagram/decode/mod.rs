@@ -70,7 +70,7 @@ enum Step {
 }
 
 /// One direction of a connection: its link and its ports.
-type StreamId = ((u8, u8), [u16; 2]);
+pub(super) type StreamId = ((u8, u8), [u16; 2]);
 
 #[derive(Default)]
 struct Stream {
@@ -85,34 +85,59 @@ struct Stream {
 pub(super) fn unframe(messages: &[Message], is_wanted: &[bool], budget: &mut Budget) -> Vec<Contents> {
     let mut connections = BTreeMap::<StreamId, Vec<usize>>::new();
     for (index, message) in messages.iter().enumerate().filter(|(_, it)| it.kind == Kind::Tcp) {
-        let id = (message.link, message.ports);
-        connections.entry(id.min(reverse(id))).or_default().push(index);
+        connections
+            .entry(Connection::id(message))
+            .or_default()
+            .push(index);
     }
     let mut all = Vec::from_iter(messages.iter().map(|_| Contents::default()));
     // Only one connection's state is in memory at a time.
     for indexes in connections.into_values() {
-        let (mut streams, mut calls) = (BTreeMap::<StreamId, Stream>::new(), Calls::default());
+        let mut connection = Connection::default();
         for index in indexes {
-            let (message, mut contents) = (&messages[index], Contents::default());
-            let room = if is_wanted[index] {
-                budget.0.min(MESSAGE_BUDGET)
-            } else {
-                0
-            };
-            contents.room = room;
-            let stream = streams.entry((message.link, message.ports)).or_default();
-            let read = catch_unwind(AssertUnwindSafe(|| {
-                stream.read(message, &mut calls, &mut contents);
-            }));
-            budget.0 -= room - contents.room;
-            match read {
-                Ok(()) if contents.room > 0 => all[index] = contents,
-                Ok(()) => {}
-                Err(_) => *stream = Stream::default(),
-            }
+            all[index] = connection.unframe(&messages[index], is_wanted[index], budget);
         }
     }
     all
+}
+
+/// The state of both directions of a connection.
+#[derive(Default)]
+pub(super) struct Connection {
+    streams: BTreeMap<StreamId, Stream>,
+    calls: Calls,
+}
+
+impl Connection {
+    /// Identifies the connection of a message, whatever its direction.
+    pub(super) fn id(message: &Message) -> StreamId {
+        let id = (message.link, message.ports);
+        id.min(reverse(id))
+    }
+
+    /// The contents of the connection's next message, as for [`unframe`].
+    pub(super) fn unframe(&mut self, message: &Message, is_wanted: bool, budget: &mut Budget) -> Contents {
+        let room = if is_wanted {
+            budget.0.min(MESSAGE_BUDGET)
+        } else {
+            0
+        };
+        let mut contents = Contents {
+            room,
+            ..Contents::default()
+        };
+        let stream = self.streams.entry((message.link, message.ports)).or_default();
+        let read = catch_unwind(AssertUnwindSafe(|| {
+            stream.read(message, &mut self.calls, &mut contents);
+        }));
+        budget.0 -= room - contents.room;
+        match read {
+            Ok(()) if contents.room > 0 => return contents,
+            Ok(()) => {}
+            Err(_) => *stream = Stream::default(),
+        }
+        Contents::default()
+    }
 }
 
 /// The other direction of a connection.

@@ -164,13 +164,6 @@ impl Rounds {
             .then_some(Change::Removal(node)))
     }
 
-    /// Decides at random whether to start holding a connection between two nodes of `majority`. Returns its sender and
-    /// receiver, and the number of half rounds for which to hold it.
-    pub(in crate::runner) fn late_connection(&mut self, majority: &[usize]) -> Option<([usize; 2], u32)> {
-        let link = majority.sample_array(&mut self.random)?;
-        (self.chance(StormPart::LateConnection, 0.4)).then(|| (link, self.random.random_range(1..=5)))
-    }
-
     /// Returns a round whose majority includes both `node` and `leader`. A [succession](Self::succession) round can
     /// then make `node` the leader.
     pub(in crate::runner) fn around(&mut self, node: usize, leader: Option<usize>) -> Round {
