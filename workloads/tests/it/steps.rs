@@ -42,6 +42,27 @@ fn late_snapshot_of_the_manual_shows_its_bug_only_if_it_is_delivered() {
 }
 
 #[test]
+fn write_from_before_a_timed_wait_is_not_forbidden() {
+    let dir = folder();
+    let scenario = r#"
+        [scenario.reading]
+        steps = [
+          { pause = "one", not_at = "leader" },
+          { await = "1s" },
+          { load = "reads" },
+          { await = "1s" },
+          { forbid = "write", within = "200ms" },
+          { load = "usual" },
+          { heal = "all" },
+          { await = "write", count = 50 },
+        ]
+    "#;
+    let system = system(dir.path(), "none", scenario);
+    let out = expect(dir.path(), &format!("run {system} --scenario reading"), 0);
+    assert!(out.contains("scenario ran to its end: reading"), "{out}");
+}
+
+#[test]
 fn forbidden_write_is_a_finding_only_at_a_node_that_serves() {
     let dir = folder();
     let scenarios = r#"

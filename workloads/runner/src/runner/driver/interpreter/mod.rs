@@ -191,7 +191,10 @@ impl Driver<'_> {
             Verb::Await(condition) => return self.await_step_condition(stage, step, *condition).await,
             Verb::Forbid(condition) => return self.forbid(stage, step, *condition).await,
             Verb::Lead(_) => self.lead(stage, step, &nodes).await?,
-            Verb::Clients(_) => self.aim_clients(&nodes)?,
+            Verb::Clients(_) => {
+                self.aim_clients(&nodes)?;
+                stage.mark = Mark::new(self.now(), &self.run.observer);
+            }
             Verb::Reset(name) => self.reset(stage, name).await,
             Verb::Arm(point) => return self.arm(stage, step, point).await,
             Verb::Fault(Fault::Named(name)) => {

@@ -51,7 +51,7 @@ pub(in crate::runner::driver) struct Stage {
     pub(in crate::runner::driver) record: Vec<Step>,
 }
 
-/// The moment from which events count: the last fault, heal or wait.
+/// The moment from which events count: the last fault, heal, wait or move of the clients.
 #[derive(Default)]
 pub(super) struct Mark {
     pub(super) at: Duration,

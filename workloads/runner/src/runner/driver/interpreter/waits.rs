@@ -80,7 +80,7 @@ impl Driver<'_> {
                 self.run.observer.tempo.idle_until(began + time);
                 self.sleep_until(began + time).await;
                 let is_over = self.now() >= began + time || !self.stopped();
-                return is_over.then(Vec::new).ok_or_else(|| LOAD_ENDED.to_owned());
+                is_over.then(Vec::new)
             }
             Condition::Action if self.end_action(stage).await => Some(Vec::new()),
             Condition::Action => return Err("the action has failed".to_owned()),
