@@ -8,8 +8,9 @@ use serde_json::Value as Json;
 
 /// The most fields that are kept.
 const MOST_FIELDS: usize = 6;
-/// A longer value keeps this many of its last characters, where appends differ.
+/// The most bytes of a value that are kept, and how many of those may precede its first difference.
 const LONGEST_VALUE: usize = 120;
+const CONTEXT: usize = 30;
 
 /// Values as text, by path.
 type Fields = BTreeMap<String, String>;
@@ -29,11 +30,33 @@ pub(super) fn differing(states: &[&str]) -> Vec<Fields> {
     // The fields beside a value, such as its revision, tell less.
     paths.sort_by_key(|it| !it.ends_with("/value"));
     paths.truncate(MOST_FIELDS);
-    let own = |fields: &Fields| {
-        let present = paths.iter().filter_map(|path| Some((*path, fields.get(*path)?)));
-        Fields::from_iter(present.map(|(path, value)| (end_of(path), end_of(value))))
+    let mut kept = vec![Fields::new(); all.len()];
+    for path in paths {
+        let values = Vec::from_iter(all.iter().filter_map(|it| Some(it.get(path)?.as_str())));
+        let start = start_of_difference(&values);
+        for (fields, kept) in all.iter().zip(&mut kept) {
+            if let Some(value) = fields.get(path) {
+                kept.insert(part_of(path, 0), part_of(value, start));
+            }
+        }
+    }
+    kept
+}
+
+/// A place shortly before the first difference among `values`, between two words.
+fn start_of_difference(values: &[&str]) -> usize {
+    let shared = |other: &&str| {
+        values[0]
+            .bytes()
+            .zip(other.bytes())
+            .take_while(|(a, b)| a == b)
+            .count()
     };
-    all.iter().map(own).collect()
+    let differs = values.iter().filter(|it| **it != values[0]);
+    let first = differs.map(shared).min().unwrap_or(0);
+    let start = values[0].floor_char_boundary(first.saturating_sub(CONTEXT));
+    let word = values[0][..start].rfind(|it: char| !it.is_alphanumeric());
+    word.filter(|it| first - it < LONGEST_VALUE / 2).unwrap_or(start)
 }
 
 /// An item of a list is filed under its field `key`, so that a missing one does not shift the others.
@@ -69,11 +92,10 @@ fn decoded(json: &Json) -> Option<String> {
     (!text.contains(char::is_control)).then(|| ordeal_model::redact(&text).to_string())
 }
 
-fn end_of(text: &str) -> String {
-    match text.char_indices().nth_back(LONGEST_VALUE) {
-        Some((start, _)) => format!("...{}", &text[start..]),
-        None => text.to_owned(),
-    }
+fn part_of(text: &str, start: usize) -> String {
+    let end = text.floor_char_boundary(start + LONGEST_VALUE);
+    let [before, after] = [start > 0, end < text.len()].map(|is_cut| if is_cut { "..." } else { "" });
+    format!("{before}{}{after}", &text[start..end])
 }
 
 #[cfg(test)]
@@ -96,6 +118,20 @@ mod tests {
             [r#"/b=[1,2] /c="x""#, "/b=[1]"]
         );
         assert_eq!(shown(&["a1b2", "c3d4"]), ["", ""]);
+    }
+
+    #[test]
+    fn long_values_are_cut_around_their_first_difference() {
+        let state = |middle: &str| format!(r#"{{"k":"{}{middle}{}"}}"#, "10,".repeat(99), "30,".repeat(99));
+        let parts = shown(&[&state("20,"), &state("20,20,")]);
+        assert!(
+            parts[0].starts_with("/k=...,10,") && parts[0].contains(",10,20,30,"),
+            "{parts:?}"
+        );
+        assert!(
+            parts[1].contains(",10,20,20,30,") && parts[1].len() < 140,
+            "{parts:?}"
+        );
     }
 
     #[test]

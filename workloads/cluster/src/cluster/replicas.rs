@@ -25,7 +25,7 @@ impl Cluster {
         let Some(probe) = &system.state else {
             return Vec::new();
         };
-        level(&self.members, patience, |member| get_state(probe, client, member)).await
+        digests(level(&self.members, patience, |member| get_state(probe, client, member)).await)
     }
 
     /// The request of `[replica]`. It may read all data, so it is not sent to a cluster that others use.
@@ -68,9 +68,11 @@ pub async fn states_of(
                 let node = member.client;
                 async move { client.replica(system, request, node).await.ok() }
             };
-            level(members, limit, ask).await
+            compared(&level(members, limit, ask).await)
         }
-        (None, Some(probe)) => level(members, limit, |member| get_state(probe, client, member)).await,
+        (None, Some(probe)) => {
+            digests(level(members, limit, |member| get_state(probe, client, member)).await)
+        }
         (None, None) => Vec::new(),
     }
 }
@@ -100,6 +102,18 @@ struct Answer<'a> {
     state: String,
 }
 
+/// For answers whose state is a digest.
+fn digests(answers: Vec<Answer<'_>>) -> Vec<ReplicaState> {
+    let state = |it: Answer<'_>| ReplicaState {
+        node: it.member.id.to_string(),
+        applied: it.applied,
+        hash: it.state,
+        differing: BTreeMap::new(),
+    };
+    answers.into_iter().map(state).collect()
+}
+
+/// For answers that may have all data.
 fn compared(answers: &[Answer<'_>]) -> Vec<ReplicaState> {
     let state = |own: &Answer<'_>| {
         let others = answers.iter().filter(|it| it.applied == own.applied);
@@ -124,7 +138,7 @@ async fn level<'a, F: Future<Output = Option<(u64, String)>>>(
     members: &'a [Member],
     limit: Duration,
     ask: impl Fn(&'a Member) -> F,
-) -> Vec<ReplicaState> {
+) -> Vec<Answer<'a>> {
     let deadline = Instant::now() + limit;
     loop {
         let mut answers = Vec::new();
@@ -140,7 +154,7 @@ async fn level<'a, F: Future<Output = Option<(u64, String)>>>(
         let is_level =
             answers.len() == members.len() && answers.iter().all(|it| it.applied == answers[0].applied);
         if is_level || Instant::now() > deadline {
-            return compared(&answers);
+            return answers;
         }
         tokio::time::sleep(READY_EVERY).await;
     }

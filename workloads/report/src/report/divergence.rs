@@ -6,8 +6,6 @@ use checker::history::{History, Nanos, Operation, Outcome};
 use ordeal_judge::{Conduct, Entry, Note, Role, Timeline, describe, mutates};
 use ordeal_model::{ReplicaState, divergences};
 
-use super::log_leads::has_word;
-
 /// The most events of the odd nodes that are listed. The first are the nearest to the writes.
 const MOST_EVENTS: usize = 6;
 
@@ -34,18 +32,21 @@ impl Divergence {
                     .or_default()
                     .push(&replica.node);
             }
+            let place = first_difference(holders.keys().map(|it| it.map_or("", String::as_str)));
             for (value, nodes) in holders
                 .iter()
                 .filter_map(|(value, nodes)| Some(((*value)?, nodes)))
             {
-                if let Some(write) = write_of(history, path, value) {
+                if let Some(word) = words(value).nth(place)
+                    && let Some(write) = write_of(history, path, word)
+                {
                     let outcome = if write.outcome() == Outcome::Ok {
                         "acknowledged"
                     } else {
                         "not acknowledged"
                     };
                     let text = format!(
-                        "{} ({outcome}) wrote what is at {}",
+                        "{} ({outcome}) wrote the {word} at {}",
                         describe(write),
                         nodes.join(", ")
                     );
@@ -83,8 +84,20 @@ fn odd_nodes(replicas: &[&ReplicaState]) -> BTreeSet<String> {
     replicas.iter().filter(is_odd).map(|it| it.node.clone()).collect()
 }
 
-/// The last write of a value that occurs in `value`, if `path` is that of its key's value.
-fn write_of<'a>(history: &'a History, path: &str, value: &str) -> Option<Operation<'a>> {
+/// The parts of a value that one write each may have made.
+fn words(value: &str) -> impl Iterator<Item = &str> {
+    (value.split(|it: char| !it.is_alphanumeric())).filter(|it| !it.is_empty())
+}
+
+/// The number of words with which all `values` begin.
+fn first_difference<'a>(values: impl Iterator<Item = &'a str>) -> usize {
+    let all = Vec::from_iter(values.map(|it| Vec::from_iter(words(it))));
+    let is_shared = |place: &usize| all.iter().all(|it| it.get(*place) == all[0].get(*place));
+    (0..all[0].len()).take_while(is_shared).count()
+}
+
+/// The write of `word`, if `path` is that of its key's value.
+fn write_of<'a>(history: &'a History, path: &str, word: &str) -> Option<Operation<'a>> {
     let text = |it: &checker::history::Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
     let path = path.trim_suffix("/value");
     let is_source = |write: &Operation<'_>| {
@@ -94,8 +107,7 @@ fn write_of<'a>(history: &'a History, path: &str, value: &str) -> Option<Operati
         is_of_key && mutates(*write) && {
             let input = write.input();
             let written = text(input.as_list().and_then(<[_]>::last).unwrap_or(&input));
-            let word = written.trim_matches(|it: char| !it.is_alphanumeric());
-            !word.is_empty() && has_word(value, word)
+            words(&written).eq([word])
         }
     };
     // A cas that found another value may have offered the same one.
@@ -147,6 +159,30 @@ mod tests {
     use crate::made_up::Run;
 
     #[test]
+    fn appended_values_are_explained_by_their_first_difference() {
+        let replica = |node: &str, value: &str| json!({"node": node, "applied": 9, "hash": value, "differing": {"/k": value}});
+        let replicas = [replica("n1", "\"4,6,9,\""), replica("n2", "\"4,6,4,9,\"")];
+        let mut run = Run::new("kv", 2);
+        for value in [4, 6, 9] {
+            run.write(value * 100, "n1", "append", "k", format!("{value},").into());
+        }
+        run.note(1000, json!({"event": "over", "unread": 0, "replicas": replicas}));
+        let facts = Divergence::of(&run.history()).expect("an explanation").facts;
+        assert!(
+            facts[0]
+                .1
+                .ends_with("at 0.400 s (acknowledged) wrote the 4 at n2"),
+            "{facts:?}"
+        );
+        assert!(
+            facts[1]
+                .1
+                .ends_with("at 0.900 s (acknowledged) wrote the 9 at n1"),
+            "{facts:?}"
+        );
+    }
+
+    #[test]
     fn differing_key_is_shown_with_its_writes_and_the_odd_nodes_later_events() {
         let replica = |node: &str, value: &str| json!({"node": node, "applied": 9, "hash": value, "differing": {"/k1": value}});
         let replicas = [replica("n1", "15"), replica("n2", "5"), replica("n3", "15")];
@@ -164,8 +200,8 @@ mod tests {
         assert_eq!(
             Vec::from_iter(divergence.facts.iter().map(|(_, text)| text)),
             [
-                "the set 5 of key k1 via n1 at 0.100 s (acknowledged) wrote what is at n2",
-                "the set 15 of key k1 via n1 at 0.200 s (acknowledged) wrote what is at n1, n3",
+                "the set 5 of key k1 via n1 at 0.100 s (acknowledged) wrote the 5 at n2",
+                "the set 15 of key k1 via n1 at 0.200 s (acknowledged) wrote the 15 at n1, n3",
                 "pause hit n2, until 0.400 s",
                 "n2 received a snapshot",
                 "/k1 is 15 at n1, n3, but 5 at n2",

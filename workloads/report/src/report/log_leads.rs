@@ -124,7 +124,7 @@ fn topic(line: &str, subject: &Subject) -> Option<Topic> {
 }
 
 /// Whether `word` occurs other than as a part of a longer word.
-pub(super) fn has_word(line: &str, word: &str) -> bool {
+fn has_word(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| {
         !line[..at].ends_with(char::is_alphanumeric)
             && !line[at + word.len()..].starts_with(char::is_alphanumeric)
