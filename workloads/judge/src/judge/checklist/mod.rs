@@ -105,6 +105,9 @@ impl Ticked {
             let item = Topic::Fault.of(kind);
             if conduct.faults.iter().any(has_taken_effect) {
                 self.checklist.tick(item);
+            } else if is_whole && conduct.missed_step.is_some() {
+                // The doubt about that step says why.
+                self.checklist.set(item, State::Open, "a step has failed");
             } else if is_whole {
                 let why = format!(
                     "{kind} faults were planned, but none took effect; to pass without them, leave them out of --nemesis, or use --except"
