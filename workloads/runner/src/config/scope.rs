@@ -115,6 +115,10 @@ mod tests {
                 "--nemesis torn-write --except power-failure",
                 "excludes `power-failure`",
             ),
+            (
+                "--nemesis kill-at-save --except partition-halves",
+                "storm with partition",
+            ),
             ("--nodes 1 --nemesis wipe", "the only copy of the data"),
             ("--except power-failur", "did you mean `power-failure`"),
         ] {

@@ -18,6 +18,7 @@ use super::scope::{exclusions, refusal};
 use super::spec::cluster::ClusterKind;
 use super::spec::jobs::require_lab;
 use super::spec::{Flag, RunSpec, placement};
+use super::storm;
 use super::{Settings, schedule, triggers};
 
 /// The shortest load of a scenario. The load goes on until its last step.
@@ -92,6 +93,14 @@ impl Settings {
         for fault in self.families.iter().flatten() {
             if let Some(rule) = self.exclusions.rule(fault) {
                 bail!(refusal(&fault.to_string(), rule));
+            }
+            for part in storm::parts(fault).into_iter().flatten() {
+                if let Some(rule) = storm::faults_of(*part)
+                    .iter()
+                    .find_map(|it| self.exclusions.rule(it))
+                {
+                    bail!(refusal(&format!("storm with {part}"), rule));
+                }
             }
         }
         self.bursts = self.largest_burst();
