@@ -60,6 +60,8 @@ pub(crate) struct Ran {
     pub last_words: String,
     /// The total wall-clock time.
     pub took: Duration,
+    /// The processor time of all its processes in seconds, if that was measured.
+    pub processor_s: Option<f64>,
 }
 
 impl Ran {
@@ -285,6 +287,7 @@ impl Exit {
             results,
             last_words,
             took,
+            processor_s: None,
         }
     }
 }

@@ -359,7 +359,10 @@ impl<'a> Pool<'a> {
         let finished = exit.map(|exit| {
             let (at, is_interrupted) = (exit.at, exit.is_interrupted);
             let finished = Finished {
-                ran: exit.read(&run.links),
+                ran: Ran {
+                    processor_s: Some(usage.processor_s).filter(|it| *it > 0.0),
+                    ..exit.read(&run.links)
+                },
                 company: Company {
                     has_others: usage.clusters > 1,
                     is_starved: usage.is_starved(),

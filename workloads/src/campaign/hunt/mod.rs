@@ -670,6 +670,7 @@ impl RunningHunt<'_> {
             executed: (ran.folder.as_ref())
                 .and_then(|folder| Executed::read(folder, &planned, ran.code == Some(0))),
             experiment,
+            processor_s: ran.processor_s.filter(|_| self.width > 1),
             trial: Trial::of(&config, ran, &self.out.join("runs")),
             observation,
             elapsed_s: self.elapsed().as_secs_f64(),

@@ -92,6 +92,7 @@ impl Ledger<'_> {
             results,
             last_words: outcome.last_words,
             took: outcome.took,
+            processor_s: None,
         };
         (self.record)(&outcome.key, ran)
     }

@@ -123,6 +123,9 @@ pub(crate) struct Entry {
     pub(crate) executed: Option<Executed>,
     /// How long the hunt had searched when the run ended, in seconds.
     pub(crate) elapsed_s: f64,
+    /// The seconds of processor time that it has used. `None` if the hunt was running one cluster at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) processor_s: Option<f64>,
 }
 
 impl Entry {
@@ -148,6 +151,7 @@ impl Entry {
                 ..Executed::default()
             }),
             elapsed_s: 0.0,
+            processor_s: None,
         }
     }
 

@@ -41,6 +41,7 @@ pub(crate) fn finding(out: &Path, folder: &Path) -> Option<(Experiment, Ran)> {
         results: Results::read(folder).ok(),
         last_words: String::new(),
         took: Duration::ZERO,
+        processor_s: None,
     };
     Some((experiment, ran))
 }

@@ -34,6 +34,14 @@ const RESERVE: f64 = 1.5;
 /// The longest run that may start after the default budget has ended.
 pub(super) const OVERTIME: Duration = Duration::from_secs(3600);
 
+/// How many processors the measured ones of `runs` have used on average.
+fn processors_of<'a>(runs: impl Iterator<Item = &'a Entry>) -> Option<f64> {
+    let measured = Vec::from_iter(runs.filter(|it| it.processor_s.is_some()));
+    let wall_s: f64 = measured.iter().map(|it| it.trial.wall_s).sum();
+    let processor_s: f64 = measured.iter().filter_map(|it| it.processor_s).sum();
+    (wall_s > 0.0).then(|| processor_s / wall_s)
+}
+
 /// The state of the search.
 #[derive(Clone, Copy)]
 pub(super) struct Search<'a> {
@@ -113,10 +121,15 @@ impl<'a> Search<'a> {
         needed.mul_f64(RESERVE) >= self.left && !is_hopeless
     }
 
-    /// The time that the runs of a list have taken.
+    /// What the runs of a list have used. Clusters that run side by side compete for the processors, so that is their
+    /// processor time. A run without a measurement counts at the rate of the others, or else by its duration.
     fn spent(&self, list: List) -> Duration {
-        let runs = self.runs(|it| it.scenario.row().list == Some(list));
-        Duration::from_secs_f64(runs.map(|it| it.trial.wall_s).sum::<f64>().max(0.0))
+        let runs = || self.runs(|it| it.scenario.row().list == Some(list));
+        let rate = processors_of(runs())
+            .or(processors_of(self.past.iter()))
+            .unwrap_or(1.0);
+        let seconds = runs().map(|it| it.processor_s.unwrap_or(it.trial.wall_s * rate));
+        Duration::try_from_secs_f64(seconds.sum()).unwrap_or_default()
     }
 
     /// Returns the first `Some` that `accept` gives for a candidate, trying the best candidates first. `running` has

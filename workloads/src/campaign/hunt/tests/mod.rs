@@ -74,6 +74,7 @@ fn passed(hunt: &Hunt, experiment: Experiment) -> Entry {
         experiment,
         observation,
         elapsed_s: 0.0,
+        processor_s: None,
     }
 }
 
@@ -333,6 +334,18 @@ fn storms_that_stall_get_only_their_share_of_the_time() {
         it.trial.wall_s = if is_storm(it) { 140.0 } else { 10.0 };
     });
     assert_eq!(past.iter().filter(|it| is_storm(it)).count(), 3);
+}
+
+#[test]
+fn clusters_side_by_side_share_the_processor_time() {
+    let storms = |storm_s: f64| {
+        let past = simulate(&hunt(RAFT).expect("valid"), 60, |it| {
+            it.trial.wall_s = 10.0;
+            it.processor_s = Some(if is_storm(it) { storm_s } else { 8.0 });
+        });
+        past.iter().filter(|it| is_storm(it)).count()
+    };
+    assert!(storms(2.0) > storms(8.0) * 3 / 2);
 }
 
 #[test]
