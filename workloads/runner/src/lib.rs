@@ -13,6 +13,7 @@
 mod config;
 mod runner;
 
+pub use config::checks::CHECKS;
 pub use config::hold::Hold;
 pub use config::schedule::{STREAM, Schedule, changes_version, removes_leader};
 pub use config::{

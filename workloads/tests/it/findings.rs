@@ -58,6 +58,42 @@ fn replicas_are_compared_through_an_operation() {
 }
 
 #[test]
+fn divergence_is_not_gone_once_the_replicas_are_no_longer_compared() {
+    let dir = folder();
+    let replica =
+        "[replica]\npath = '/state'\nrules = [{ outcome = 'ok', rev = '/index', value = '/state' }]";
+    let write = |more: &str| {
+        let text = include_str!("../data/mutant.toml");
+        let text = text.replace("{here}", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data"));
+        fs::write(dir.path().join("system.toml"), format!("{text}\n{more}")).unwrap();
+    };
+    write(replica);
+    let system = format!("--system {}/system.toml", dir.path().display());
+    run(
+        dir.path(),
+        &format!("{system} --workload register --nemesis none --time-limit 1s"),
+        1,
+    );
+    let finding = dir.path().join("store/latest").canonicalize().unwrap();
+    let replay = |code| {
+        let output = workloads(dir.path())
+            .args(["replay", "--quick"])
+            .arg(&finding)
+            .output();
+        let (exit, out, errors) = said(&output.expect("starts"));
+        assert_eq!(exit, Some(code), "{out}{errors}");
+        out
+    };
+    replay(1);
+    write("");
+    let out = replay(2);
+    assert!(
+        out.contains("--waive changed-check") && out.contains("A fix needs 10"),
+        "{out}"
+    );
+}
+
+#[test]
 fn replica_diverges_only_if_it_does_not_catch_up() {
     const LAGGING: &str = "--system workloads/tests/mocks/lagging.toml";
     let case = |variant: &str, class: &str| {

@@ -1,5 +1,6 @@
 //! The description of a run ([`RunSpec`]), and what follows from it and the system file ([`Settings`]).
 
+pub(crate) mod checks;
 mod display;
 mod exercise;
 mod faults;

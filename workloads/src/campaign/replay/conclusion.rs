@@ -29,6 +29,9 @@ pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &
         Decision::WeakerCheck => "`ignore`, the rule or the consistency model has changed, and now accepts the finding's own \
             history. If the old one was mistaken, there was no bug; otherwise restore it"
             .to_owned(),
+        Decision::ChangedCheck => "the part of the system file that showed this bug has changed, such as [replica], \
+            [leader] or `fatal_log`. Restore it, or add --waive changed-check if it still checks the same"
+            .to_owned(),
         Decision::Unmeasured => "the finding has never come back, so passes show nothing. Give the unfixed system \
             with --original, or replay the finding on that first, if need be with a larger --budget"
             .to_owned(),

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use checker::history::{self, History};
 use ordeal_judge::consistency::accepts_now;
-use ordeal_judge::{Decision, Exercised, Recurrence, Required};
+use ordeal_judge::{Decision, Exercised, Recurrence, Required, Waiver};
 use ordeal_model::{REDUCED_SCRIPT, write_whole};
+use ordeal_runner::{CHECKS, Settings};
 
 use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
@@ -18,7 +19,12 @@ const EXTRA_TIME: Duration = Duration::from_secs(120);
 const MOST_ADDED: Duration = Duration::from_secs(60);
 
 /// The decision, after enough runs of the recipe `passed` have passed. Adds what remains open to `live.not_checked`.
-pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Recipe) -> Result<Decision> {
+pub(super) fn confirm(
+    subject: &Subject,
+    live: &mut LiveRunner<'_>,
+    passed: &Recipe,
+    waived: &[Waiver],
+) -> Result<Decision> {
     live.cancel_ahead();
     if live.has_unconfirmed_failure {
         return Ok(Decision::Unconfirmed);
@@ -39,6 +45,9 @@ pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Rec
     {
         return Ok(Decision::WeakerCheck);
     }
+    if has_changed_check(subject, history.as_ref(), config) && !waived.contains(&Waiver::ChangedCheck) {
+        return Ok(Decision::ChangedCheck);
+    }
     if let Some(exercised) = history.as_ref().and_then(Exercised::of) {
         return confirm_script(subject, live, &exercised);
     }
@@ -56,6 +65,18 @@ pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Rec
         passed.length().div_f64(live.most_successes.max(1) as f64),
     );
     run_own(subject, live, &format!("{LABEL} ({recipe})"), &recipe, needed)
+}
+
+/// Whether `config` differs from the finding's run in the declarations that the finding rests on. If its `history` does
+/// not record them, they are taken from its system file as that is now.
+fn has_changed_check(subject: &Subject, history: Option<&History>, config: &Settings) -> bool {
+    let kind = subject.finding.signature.what.as_str();
+    let recorded = history.and_then(|it| it.header().other.get(CHECKS)?[kind].as_str());
+    let of_file = || Settings::new(&subject.spec).ok()?.check_digests().remove(kind);
+    let Some(now) = config.check_digests().remove(kind) else {
+        return false;
+    };
+    (recorded.map(str::to_owned).or_else(of_file)).is_some_and(|then| then != now)
 }
 
 /// A fix may cover only the values of a shrunk script, so the sequences that it came from are run too.

@@ -58,7 +58,8 @@ pub(crate) struct ReplayArgs {
     #[command(flatten)]
     jobs: Jobs,
     /// Count passes that lack this situation, such as `failover`, because the fix removes it. `changed-files` states
-    /// that the fix is in a file that no command names, such as a library. Repeatable
+    /// that the fix is in a file that no command names, such as a library, and `changed-check` that a changed
+    /// [replica] or the like still checks the same. Repeatable
     #[arg(long, value_name = "SITUATION")]
     waive: Vec<Waiver>,
     /// Accept another bug with this signature. Repeatable
@@ -423,7 +424,7 @@ impl RunReplay {
             [is_untouched, is_changed],
             || {
                 let mut live = live.borrow_mut();
-                let decision = confirm::confirm(&self.subject, &mut live, recipe)?;
+                let decision = confirm::confirm(&self.subject, &mut live, recipe, &args.waive)?;
                 Ok((decision, live.not_checked.clone()))
             },
         )?;

@@ -80,6 +80,8 @@ pub enum Waiver {
     Situation(Situation),
     /// The fix is in a file that the fingerprint does not cover.
     ChangedFiles,
+    /// The system file describes the finding's check differently, and that check is no weaker.
+    ChangedCheck,
 }
 
 impl FromStr for Waiver {
@@ -88,6 +90,7 @@ impl FromStr for Waiver {
     fn from_str(name: &str) -> Result<Self, String> {
         match name {
             "changed-files" => Ok(Self::ChangedFiles),
+            "changed-check" => Ok(Self::ChangedCheck),
             _ => name.parse().map(Self::Situation),
         }
     }
@@ -98,6 +101,7 @@ impl fmt::Display for Waiver {
         match self {
             Self::Situation(situation) => situation.fmt(f),
             Self::ChangedFiles => f.write_str("changed-files"),
+            Self::ChangedCheck => f.write_str("changed-check"),
         }
     }
 }
@@ -205,6 +209,8 @@ pub enum Decision {
     Unchanged,
     /// The system's rule or consistency model now accepts the finding's history.
     WeakerCheck,
+    /// The declarations that the finding rests on have changed, so the system may no longer be checked for it.
+    ChangedCheck,
     /// The bug has never come back, so its rate is not known.
     Unmeasured,
     /// A run failed while other runs were in progress, but did not fail when repeated on its own.

@@ -11,6 +11,7 @@ use ordeal_judge::{
 };
 use ordeal_model::{AnyWorkload, Clients, Revisions, notation};
 
+use crate::config::checks::CHECKS;
 use crate::config::storm;
 use crate::runner::clients::trickle;
 use crate::runner::{GREATEST_RATE, Run};
@@ -77,6 +78,7 @@ impl Run<'_> {
             (header.other).insert(DIFFERENT_ADDRESSES.to_owned(), true.into());
         }
         (header.other).insert(HAS_CONTROLS.to_owned(), config.placement.starts_cluster().into());
+        (header.other).insert(CHECKS.to_owned(), serde_json::json!(config.check_digests()));
         if !config.system.fatal_log.is_empty() {
             (header.other).insert(FATAL_LOG.to_owned(), config.system.fatal_log.clone().into());
         }
