@@ -1607,7 +1607,12 @@ fn one_of_the_first_storms_has_all_its_rounds_and_no_restart() {
         it.observation.failover_ms = Some(2000);
     });
     let step = turns(&past, Scenario("partitions")).remove(0).remove(0);
-    let parts = [StormPart::Partition, StormPart::Hold, StormPart::Delay];
+    let parts = [
+        StormPart::Partition,
+        StormPart::Hold,
+        StormPart::Delay,
+        StormPart::LateConnection,
+    ];
     assert_eq!(ordeal_runner::storm::parts(&step.fault), Some(&parts[..]));
     assert_eq!(
         step.lasting.0,
